@@ -94,7 +94,7 @@ async def _resolve(host: str) -> list[str]:
         pass
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return sorted({str(entry[4][0]) for entry in found}, key=lambda ip: (":" in ip, ip))
 

@@ -246,7 +246,7 @@ def main(
             from bench import http
 
             args = (quick, http.Options(mesos))
-        where = machine() | {"quick": quick}
+        where: dict[str, Any] = machine() | {"quick": quick}
         _warn_if_busy(where["load_average_before"][0])
         try:
             with tracking(name, where, results):

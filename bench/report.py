@@ -14,16 +14,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, fields, is_dataclass
 from importlib import metadata
 from pathlib import Path
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 import click
 from rich.console import Console
 from rich.table import Table
 
 from bench.stats import Spread
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 HEARTBEAT_S: Final = 30.0
 _MAX_LABEL: Final = 100
@@ -166,7 +163,7 @@ def tracking(name: str, where: dict[str, Any], directory: Path) -> Iterator[None
     path.unlink(missing_ok=True)
 
 
-def step(measure: Callable[P, T]) -> Callable[P, T]:
+def step[**P, T](measure: Callable[P, T]) -> Callable[P, T]:
     """Decorate a measuring function to print each call and keep its result.
 
     If the benchmark fails later, the kept results are saved in `<name>.partial.json`.

@@ -11,7 +11,7 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from master.api.runtime.leader_lease import LeaderLease
 from master.api.runtime.shell import Shell
@@ -26,7 +26,6 @@ from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("master.leadership")
-T = TypeVar("T")
 
 # Delay before contending again after a failed term.
 RETRY_S: Final = 1.0
@@ -188,7 +187,7 @@ def _raise_epoch_above(term: Term, registrar: Registrar, seen: int) -> None:
         registrar.raise_epoch(seen, term.raise_epoch)
 
 
-async def _run_until(event: asyncio.Event, work: Awaitable[T]) -> T | None:
+async def _run_until[T](event: asyncio.Event, work: Awaitable[T]) -> T | None:
     """Await `work`, or cancel it and return None if `event` is set first."""
     working = asyncio.ensure_future(work)
     waiting = asyncio.ensure_future(event.wait())

@@ -31,7 +31,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from mesos_py.cell.outlook import Outlook as Outlook  # noqa: PLC0414 (public here)
 from mesos_py.constraints import ANYWHERE, Constraint, Host, Where
@@ -280,7 +280,7 @@ class PastUsage:
     by_owner: Mapping[tuple[str, str], Mapping[str, int]]
 
 
-Event: TypeAlias = (
+type Event = (
     AgentChanged
     | AgentRemoved
     | FrameworkChanged
@@ -833,10 +833,10 @@ class Allocator(ABC):
         """Return the places that the last cycle has booked, for the master to store."""
         return ()
 
-    def await_places(self, *, is_missing: bool) -> None:  # noqa: B027 (optional to override)
+    def await_places(self, *, is_missing: bool) -> None:
         """Note whether stored places have yet to be restored. If so, promise no new start."""
 
-    def restore_place(self, place: Place) -> None:  # noqa: B027 (optional to override)
+    def restore_place(self, place: Place) -> None:
         """Give a place back to work that was declared again after a restart."""
 
     def waiting_since_s(self) -> float:

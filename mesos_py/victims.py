@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.allocation import Tenant
 
@@ -40,7 +40,7 @@ class Victim:
 
 # Returns a cost from 0 to infinity that must not decrease when `over` decreases. It is called for
 # every candidate, so it must be fast. If it raises, the task is spared.
-VictimPolicy: TypeAlias = Callable[[Victim], float]
+type VictimPolicy = Callable[[Victim], float]
 
 
 def least_work(victim: Victim) -> float:

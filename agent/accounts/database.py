@@ -40,7 +40,7 @@ def report_changes(host: str, accounts: Iterable[Account], admission: Admission)
             continue
         try:
             groups = _groups_of(pwd.getpwnam(each.name), ids, expired)
-        except (KeyError, Forbidden):
+        except KeyError, Forbidden:
             groups = []
         # While a directory server is down, its accounts look deleted, and so do its groups.
         is_certain = all(group in ids for group in admission.admitted(each.groups))

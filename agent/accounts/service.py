@@ -94,7 +94,7 @@ class LoginService:
                 self._path.unlink(missing_ok=True)
             return
         if self._server is None:
-            # From Python 3.13, `start_unix_server` would remove the file when the agent stops.
+            # `start_unix_server` would remove the file when the agent stops.
             self._server = await asyncio.start_server(self._serve, sock=self._bind(), backlog=1024)
         elif is_changed:
             # Clients renew after this time changes, and so learn a new default role.

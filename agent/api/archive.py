@@ -47,7 +47,7 @@ class Archiver:
         with contextlib.ExitStack() as stack:
             try:
                 fd = stack.enter_context(self.open_directory(parts))
-            except (NotFound, Refused):
+            except NotFound, Refused:
                 if not parts:
                     raise
                 file = stack.enter_context(contextlib.closing(self.open_file(parts)))

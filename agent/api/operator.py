@@ -6,7 +6,7 @@ This module serves gRPC. `agent.api.http.operator` exposes the same calls over H
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import grpc.aio
 
@@ -36,7 +36,7 @@ from mesos_py.version import VERSION
 
 log = logs.get("agent.operator")
 
-Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
+type Context = grpc.aio.ServicerContext[Any, Any]
 _NS: Final = 10**9
 
 
@@ -250,7 +250,7 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.READ_FILE, read_file=found)
 
 
-_Handler: TypeAlias = Callable[[AgentOperator, Call, Caller], Response | Awaitable[Response]]
+type _Handler = Callable[[AgentOperator, Call, Caller], Response | Awaitable[Response]]
 _HANDLERS: Final[dict[int, _Handler]] = {
     Call.GET_HEALTH: AgentOperator.get_health,
     Call.GET_FLAGS: AgentOperator.get_flags,

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 
 class Closable(Protocol):
     def close(self) -> None: ...
 
 
-C = TypeVar("C", bound=Closable)
-
-
-async def open_in_thread(opener: Callable[[], C]) -> C:
+async def open_in_thread[C: Closable](opener: Callable[[], C]) -> C:
     """Call `opener` in a thread and return the opened object.
 
     If the caller is cancelled, the object is closed so that its descriptor does not leak.
@@ -27,6 +24,6 @@ async def open_in_thread(opener: Callable[[], C]) -> C:
         raise
 
 
-def _close(opening: asyncio.Future[C]) -> None:
+def _close[C: Closable](opening: asyncio.Future[C]) -> None:
     if not opening.cancelled() and opening.exception() is None:
         opening.result().close()

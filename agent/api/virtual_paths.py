@@ -47,7 +47,7 @@ def _location(
     try:
         for field, name in (("framework", framework_id), ("executor", executor_id), ("run", run)):
             check_id(field, sandbox.check_part(name))
-    except (InvalidValue, ValueError):
+    except InvalidValue, ValueError:
         raise NotFound("path", path, "is not in a sandbox of this agent") from None
     parts: list[str] = []
     for name in rest:

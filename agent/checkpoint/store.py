@@ -228,7 +228,7 @@ def peek_agent(work_dir: Path) -> pb.AgentInfo | None:
         with contextlib.closing(sqlite3.connect(uri, uri=True)) as db:
             rows = db.execute("SELECT crc, data FROM records WHERE kind = ?", (str(Kind.AGENT),))
             saved = agent_record([Record(Kind.AGENT, (), _checked(*row)) for row in rows])
-    except (sqlite3.Error, OSError, InvalidValue):
+    except sqlite3.Error, OSError, InvalidValue:
         return None
     return None if saved is None else saved.info
 

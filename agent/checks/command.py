@@ -8,7 +8,7 @@ import signal
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from agent.checks.failure_messages import describe_exit
 from agent.core.state.check_state import Outcome
@@ -25,8 +25,8 @@ from mesos_py.v1 import types_pb2 as pb
 WARDEN_SLACK_S: Final = 5.0
 
 # Arguments: container id, check kind, probe number, outcome.
-OnResult: TypeAlias = Callable[[str, str, int, Outcome], None]
-Messages: TypeAlias = Callable[[list[Any]], None]
+type OnResult = Callable[[str, str, int, Outcome], None]
+type Messages = Callable[[list[Any]], None]
 
 
 @dataclass(frozen=True)

@@ -9,9 +9,8 @@ import socket
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
-_T = TypeVar("_T")
 _CLONE_NEWNET: Final = 0x40000000
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -50,12 +49,12 @@ def open_socket(family: int, namespaces: Sequence[str], uid: int = 0) -> socket.
         raise ProbeUnavailable(f"cannot create a socket{where}: {error}") from None
 
 
-def in_network(namespaces: Sequence[str], function: Callable[[], _T]) -> _T:
+def in_network[T](namespaces: Sequence[str], function: Callable[[], T]) -> T:
     """Call a function in the network namespace listed in `namespaces`. Raises OSError."""
     if not namespaces:
         return function()
 
-    def enter_and_call() -> _T:
+    def enter_and_call() -> T:
         for file in namespaces:
             _enter_network(file)
         return function()
@@ -63,9 +62,9 @@ def in_network(namespaces: Sequence[str], function: Callable[[], _T]) -> _T:
     return _in_thread(enter_and_call)
 
 
-def _in_thread(function: Callable[[], _T]) -> _T:
+def _in_thread[T](function: Callable[[], T]) -> T:
     """Call a function in a thread that then ends, so that it may change the thread's state."""
-    results: list[_T | OSError] = []
+    results: list[T | OSError] = []
 
     def work() -> None:
         try:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from google.protobuf.message import DecodeError, Message
 
@@ -43,8 +43,6 @@ from mesos_py.resources.gpus import MODEL_ATTRIBUTE
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
-
-M = TypeVar("M", bound=Message)
 
 _FORGET: Final = "; `--recover forget` discards this agent's id and reservations"
 REBOOTED = "the host was rebooted"
@@ -87,7 +85,7 @@ class _Damaged(Exception):
     pass
 
 
-def _parse(record: Record, message: M) -> M:
+def _parse[M: Message](record: Record, message: M) -> M:
     if record.data is None:
         raise _Damaged("checksum mismatch")
     try:

@@ -5,14 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agent.core.state.device_edits import Edits, Hook, Mount, Node
 from agent.core.state.device_pool import MAX_DEVICES, is_uuid
 from agent.devices.flags import KIND
 from mesos_py.errors import InvalidValue
-
-T = TypeVar("T")
 
 # Marks a device number or file mode that the CDI file omits, to be read from the host.
 UNSET: Final = -1
@@ -169,7 +167,7 @@ def _fields(where: str, value: object, known: str) -> dict[str, Any]:
     return fields
 
 
-def _list(
+def _list[T](
     where: str, fields: dict[str, Any], name: str, item: Callable[[str, object], T]
 ) -> tuple[T, ...]:
     where, values = f"{where}.{name}".lstrip("."), fields.get(name, [])

@@ -188,7 +188,7 @@ def _render_gid(node: Node) -> int:
         status = Path(node.host_path).stat()
         is_needed = status.st_mode & 0o066 == 0o060
         return status.st_gid if is_needed and grp.getgrgid(status.st_gid).gr_name == "render" else 0
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return 0
 
 

@@ -114,7 +114,7 @@ def unpack(
             with _decompressed(source, form.compression) as plain:
                 name = target[-1].removesuffix(form.suffix)
                 writer.file([*target[:-1], name], plain, 0o644)
-    except (UnsafeEntry, LimitExceeded):
+    except UnsafeEntry, LimitExceeded:
         raise
     except (
         tarfile.TarError,

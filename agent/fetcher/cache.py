@@ -14,14 +14,14 @@ import shutil
 from collections import Counter, OrderedDict, deque
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 
 # A cache key: (owner, URI, expected checksum). The owner is a uid, or a user name for an upload.
-Key: TypeAlias = tuple[str, str, tuple[str, str] | None]
+type Key = tuple[str, str, tuple[str, str] | None]
 _DIRECTORY_MODE: Final = 0o700
 
 
@@ -38,7 +38,7 @@ class Reservation(Protocol):
 
 
 # Downloads into the given descriptor. Raises `NotCacheable` or a fetch error.
-Fill: TypeAlias = Callable[[int, Reservation], Awaitable[None]]
+type Fill = Callable[[int, Reservation], Awaitable[None]]
 
 
 class _Entry:

@@ -357,7 +357,7 @@ class Fetcher:
                 raise
             text = f"stalled: no data for {duration_text(stall_s)}"
             raise FetchFailed(watch.item, "source", text) from None
-        except (ConnectionError, ValueError):
+        except ConnectionError, ValueError:
             return  # the caller reports the missing final message
 
 

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import AsyncGenerator, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 import grpc.aio
 
@@ -24,12 +24,12 @@ from mesos_py.v1.transfer_pb2 import GetUploadRequest, UploadChunk
 RETRY_S: Final = 0.5
 
 # Makes one GetUpload call. Raises MesosPyError.
-UploadSource: TypeAlias = Callable[[GetUploadRequest], AsyncGenerator[UploadChunk, None]]
+type UploadSource = Callable[[GetUploadRequest], AsyncGenerator[UploadChunk]]
 
 
 async def from_leader(
     detector: Detector, identity: Identity, request: GetUploadRequest
-) -> AsyncGenerator[UploadChunk, None]:
+) -> AsyncGenerator[UploadChunk]:
     """Stream an upload from the leader, on a separate connection so that pings are not delayed."""
     from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 
@@ -75,7 +75,7 @@ async def download(
                         return
         except NotFound:
             problem = f"the master does not have it for user {request.user!r}"
-        except (Unavailable, NotLeader):
+        except Unavailable, NotLeader:
             until_s = loop.time() + stall_s
         if loop.time() >= until_s:
             raise Refused(problem)

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from agent.health.disk import Disk
 from agent.health.flags import HealthFlags
@@ -20,7 +20,7 @@ from mesos_py.telemetry.metrics import Metrics
 log = logs.get("agent.health")
 
 # A health check, which returns an error message, or "" if it passes.
-Check: TypeAlias = Callable[[], Coroutine[Any, Any, str]]
+type Check = Callable[[], Coroutine[Any, Any, str]]
 
 CHECKS: Final = ("work_dir", "disk_space", "inodes", "launcher", "docker", "launches", "script")
 _TIMEOUTS: Final = {

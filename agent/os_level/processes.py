@@ -380,7 +380,7 @@ def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
     """
     try:
         environment = read_file(f"/proc/{pid}/environ")
-    except (ProcessLookupError, FileNotFoundError):
+    except ProcessLookupError, FileNotFoundError:
         return None
     except OSError:
         return ""  # another user's process

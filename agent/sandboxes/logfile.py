@@ -148,7 +148,7 @@ def load_rotation_state(directory: int, name: str) -> RotationState:
         with sandbox.closing(fd):
             try:
                 start = int(os.getxattr(fd, START))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 break
             part = Extent(start, os.fstat(fd).st_size)
         if part.start < 0 or (parts and part.start + part.size > parts[-1].start):

@@ -56,7 +56,7 @@ def read(work_dir: str, container_id: str) -> Kept | None:
         content = json.loads(path.read_bytes())
         pop_format(path, content, FORMAT)
         return Kept(**content)
-    except (FileNotFoundError, TypeError, ValueError):
+    except FileNotFoundError, TypeError, ValueError:
         return None
 
 

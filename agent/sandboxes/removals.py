@@ -101,7 +101,7 @@ class Removals:
                 container_id, framework_id, executor_id, at_wall_s = json.loads(line)
                 made = Removal(str(container_id), str(framework_id), str(executor_id), 0.0)
                 self._index(made._replace(at_wall_s=float(at_wall_s)))
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 damaged += 1
         if damaged:
             # Rewrite the file, so that the next line is not appended to a partial one.

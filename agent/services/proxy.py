@@ -11,12 +11,12 @@ import struct
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesos_py.model.service_addresses import proxy_ip, proxy_port
 from mesos_py.v1.services_pb2 import Service
 
-_Address: TypeAlias = tuple[str, int]
+type _Address = tuple[str, int]
 
 _CHUNK_BYTES: Final = 256 * 1024
 _CONNECT_S: Final = 5.0

@@ -28,7 +28,7 @@ import socket
 import struct
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyroute2.netlink import NLM_F_CREATE
 from pyroute2.netlink.nfnetlink import nftsocket as nft
@@ -39,7 +39,7 @@ from agent.isolation.network import nftables as nf
 from mesos_py.model.service_addresses import RANGE
 
 # The destinations of each protocol and port of one service.
-Routes: TypeAlias = Mapping[tuple[str, int], Sequence[tuple[IPv4Address, int]]]
+type Routes = Mapping[tuple[str, int], Sequence[tuple[IPv4Address, int]]]
 
 SERVICE_CHAIN: Final = "to-"
 _SERVICES: Final = "services"

@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeVar
 
 from agent.sharing.threads import TenantThreads
 
 T = TypeVar("T")
-_Item: TypeAlias = tuple[Callable[[], Any], "asyncio.Future[Any]"]
+type _Item = tuple[Callable[[], Any], "asyncio.Future[Any]"]
 
 # A batch starts once no work has arrived for _PAUSE_S, or after _MAX_PAUSES such pauses.
 _PAUSE_S: Final = 0.02

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from agent.containers.events import ContainerEvents
 from agent.containers.posix.containers import STOPPED
@@ -36,7 +36,7 @@ _REPORT_AFTER_S: Final = 0.05
 _WORKER_LINGER_S: Final = 60.0
 
 # Gets the files and images of a task that is not launched yet.
-Download: TypeAlias = Callable[[Task], Awaitable[None]]
+type Download = Callable[[Task], Awaitable[None]]
 
 
 class Events(ContainerEvents, Protocol):

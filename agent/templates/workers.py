@@ -50,7 +50,7 @@ class _Worker:
                     if line := await process.stdout.readline():
                         return json.loads(line)
                     await process.wait()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 await self.close()
             if process.returncode == -signal.SIGXCPU:
                 raise Unavailable("a single operation takes too much CPU time")

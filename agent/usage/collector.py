@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from agent.core import operator_views
 from agent.core.operator_views import Container
@@ -27,7 +27,7 @@ _CHECKPOINT_GROWTH: Final = 1.05
 
 
 # Returns a container's usage (see agent.isolation.base.Usage), or {} if it is not measured.
-UsageOf: TypeAlias = Callable[[str], Coroutine[Any, Any, Mapping[str, float]]]
+type UsageOf = Callable[[str], Coroutine[Any, Any, Mapping[str, float]]]
 
 
 class UsageCollector:

@@ -34,7 +34,7 @@ def _owner(pid: int, by_session: Mapping[int, str], known: Mapping[str, int]) ->
     """Return the container that a process belongs to, by session or else by environment."""
     try:
         container_id = by_session.get(os.getsid(pid))
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return None
     if container_id is None:
         # A probe's id starts with its container's id.
@@ -63,7 +63,7 @@ def total(pids: Iterable[int]) -> dict[str, float]:
 def _add_io(sums: dict[str, float], process: psutil.Process) -> None:
     try:
         io = process.io_counters()
-    except (psutil.Error, NotImplementedError, OSError):
+    except psutil.Error, NotImplementedError, OSError:
         return  # permission denied, or no I/O accounting in this kernel
     for name, value in (
         ("io_read_bytes", io.read_bytes),

@@ -74,7 +74,7 @@ def replay(path: Path, root: Path) -> bool:
     """Write the files that `record` saved for another sandbox, and return whether it had any."""
     try:
         origin, files = json.loads(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     for name, (mode, text) in files.items():
         (target := root / name).parent.mkdir(parents=True, exist_ok=True)

@@ -347,7 +347,7 @@ def _open_if_exists(root: int, parts: Sequence[str]) -> Iterator[int]:
     """Yield the directory's descriptor once, or nothing if it does not exist."""
     try:
         fd = open_directory(root, parts)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     with closing(fd):
         yield fd

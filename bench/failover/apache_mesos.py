@@ -75,7 +75,7 @@ class MesosCluster:
                             if event["type"] == "OFFERS":
                                 assert framework_id is not None
                                 return time.monotonic(), framework_id, number
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     continue
             time.sleep(_RETRY_S)
         raise BenchFailed(f"Apache Mesos sent no offer within {_TIMEOUT_S:g} s")

@@ -32,7 +32,7 @@ class FileDetector(Detector):
         while self._leader == left:
             await self._changed.wait()
 
-    async def watch(self) -> AsyncGenerator[Address, None]:
+    async def watch(self) -> AsyncGenerator[Address]:
         seen: Address | None = None
         while True:
             self._leader, *self._successors = self._read()

@@ -118,7 +118,9 @@ async def _measure(
         job_id = (await asyncio.to_thread(queue.submit, job))["job"]
         return [(f"{job_id}.{index}", due_s) for index in range(job["instances"])]
 
-    probes = [each for job in await asyncio.gather(*map(submit, jobs, due)) for each in job]
+    probes = [
+        each for job in await asyncio.gather(*map(submit, jobs, due, strict=False)) for each in job
+    ]
     await _until(lambda: len(launches) == len(probes))
     status = await asyncio.to_thread(queue.status)
     if world.errors:

@@ -10,7 +10,7 @@ import asyncio
 import base64
 import json
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from bench.http.client import PATH, ConnectionPool, EventStream, request_head
 from bench.kit.http2 import Connection, connect
@@ -22,9 +22,9 @@ from mesos_py.http.media import Media
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-JsonObject: TypeAlias = dict[str, Any]
+type JsonObject = dict[str, Any]
 # A callback that receives one raw record and its decoded events.
-EventCallback: TypeAlias = Callable[[bytes, Sequence[JsonObject]], None]
+type EventCallback = Callable[[bytes, Sequence[JsonObject]], None]
 
 TRANSPORTS: Final[dict[str, Media | None]] = {
     "HTTP, JSON": Media.JSON,

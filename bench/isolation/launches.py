@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from bench.launch import AGENT, Launch, Run
 from bench.launch import measure as launch_all
@@ -12,7 +12,7 @@ from bench.processes import processes
 from mesos_py.v1.types_pb2 import ContainerInfo
 
 # Milliseconds of each launch, by stage and run.
-StageTimes: TypeAlias = dict[str, list[list[float]]]
+type StageTimes = dict[str, list[list[float]]]
 STAGES: Final[dict[str, Callable[[Launch], float]]] = {
     "agent to process": lambda one: one.running_at_agent - one.starting_at_agent,
     "accept to RUNNING": lambda one: one.running,

@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import psutil
 
@@ -29,7 +29,6 @@ from mesos_py.v1 import types_pb2 as pb
 
 INSTANCES_PER_JOB: Final = 10
 _SLOTS: Final = 12
-T = TypeVar("T")
 
 
 class ServiceAgent(FailoverAgent):
@@ -61,13 +60,15 @@ def measure(running: Processes, jobs: int, watch_s: float) -> dict[str, list[flo
     return with_agents(url, jobs, _SLOTS, lambda world: _drive(masters, url, world, jobs, watch_s))
 
 
-def with_agents(url: str, count: int, slots: int, drive: Callable[[FailoverWorld], T]) -> T:
+def with_agents[T](url: str, count: int, slots: int, drive: Callable[[FailoverWorld], T]) -> T:
     """Emulate agents while `drive` runs in a thread, and return its result."""
     allow_connections(count)
     return asyncio.run(_with_agents(url, count, slots, drive))
 
 
-async def _with_agents(url: str, count: int, slots: int, drive: Callable[[FailoverWorld], T]) -> T:
+async def _with_agents[T](
+    url: str, count: int, slots: int, drive: Callable[[FailoverWorld], T]
+) -> T:
     world = FailoverWorld(parse_master(url), PeerGroup(count), PeerGroup(0))
     links = [ServiceAgent(world, number, slots).link for number in range(count)]
     tasks = [asyncio.create_task(link.run()) for link in links]

@@ -95,7 +95,7 @@ class Nomad:
     def _is_ready(self) -> bool:
         try:
             nodes = self._call("GET", "nodes")
-        except (OSError, BenchFailed):
+        except OSError, BenchFailed:
             return False
         return any(node["Status"] == "ready" and "raw_exec" in node["Drivers"] for node in nodes)
 

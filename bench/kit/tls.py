@@ -15,7 +15,7 @@ def use_grpcio_key_exchange(context: ssl.SSLContext) -> None:
     """
     try:
         context.set_ecdh_curve("X25519")
-    except (ValueError, ssl.SSLError):
+    except ValueError, ssl.SSLError:
         context.set_ecdh_curve("prime256v1")  # Older Pythons cannot select X25519.
 
 

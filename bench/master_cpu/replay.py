@@ -42,7 +42,7 @@ async def replay(scripts: list[Script], server: str, server_pid: int) -> dict[st
         results = {}
         for _ in range(2):
             start_s, cpu = time.monotonic(), cpu_seconds([server_pid])
-            await asyncio.gather(*map(play, calls, scripts))
+            await asyncio.gather(*map(play, calls, scripts, strict=False))
             seconds = time.monotonic() - start_s
             await asyncio.sleep(0.1)  # let the server read the last messages
             results = {"cpu_s": cpu_seconds([server_pid]) - cpu, "seconds": seconds}

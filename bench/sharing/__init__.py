@@ -114,7 +114,7 @@ def _simulate(
         results = simulated.compare_all(pool, experiments(full, seeds), full.nodes)
         shared = pool.submit(overhead.repeat, measured.shared, workloads, small.nodes, True)
         static = pool.submit(overhead.repeat, measured.static, workloads, small.nodes, False)
-        ideal, slowed = map(Comparison, static.result(), shared.result())
+        ideal, slowed = map(Comparison, static.result(), shared.result(), strict=False)
         parts = {"seed 0, simulated": ideal, "with overhead": slowed, "seed 0, real": measured}
         return results(), overhead.rows(parts, workloads, small.nodes)
 

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from mesos_py.config.types import Kind
 from mesos_py.errors import InvalidValue
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class Property(Generic[T]):
+class Property[T]:
     """A named setting with a type, a default and help text.
 
     Attributes:

@@ -239,6 +239,6 @@ def _changes(config: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str
 def _is_json(value: object) -> bool:
     try:
         json.dumps(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     return True

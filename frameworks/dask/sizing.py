@@ -137,7 +137,7 @@ def _megabytes(field: str, value: float | str, unit: str, processes: int) -> int
             mem_mb = parse_bytes(value) / MB
         else:
             mem_mb = float(value) / (1 if unit == "MB" else MB)
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         raise InvalidValue(field, value, f"must be {forms}") from None
     if not mem_mb >= MIN_MEM_MB * processes:
         each = f" for each of {processes} processes" if processes > 1 else ""

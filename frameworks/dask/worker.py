@@ -124,7 +124,7 @@ async def _serve(settings: dict[str, Any]) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
 
     async def run(name: str, devices: dict[str, str]) -> None:
-        own = options | {"env": (options.get("env") or {}) | devices}
+        own: dict[str, Any] = options | {"env": (options.get("env") or {}) | devices}
         async with TidyNanny(name=name, security=security, **own) as nanny:
             ends = (nanny.finished(), _retire(nanny, terminated))
             tasks = [asyncio.create_task(each) for each in ends]
@@ -133,7 +133,7 @@ async def _serve(settings: dict[str, Any]) -> None:
                 task.cancel()
 
     shares = divide(settings["devices"], len(settings["names"]), os.environ)
-    await asyncio.gather(*map(run, settings["names"], shares))
+    await asyncio.gather(*map(run, settings["names"], shares, strict=False))
 
 
 def _unlink_semaphores() -> None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 from mesos_py.errors import InvalidValue
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 # The principals that can be written in NAME@OWNER.
 OWNER: Final = re.compile(r"[A-Za-z0-9._@-]{1,100}")

@@ -10,14 +10,12 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from frameworks.common.properties import Property
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.config.types import Kind, megabytes
 from mesos_py.errors import InvalidValue
-
-T = TypeVar("T")
 
 # Bound the length, because int() rejects very long strings with its own error.
 _INTEGER: Final = re.compile(r"-?[0-9]{1,25}")
@@ -81,7 +79,7 @@ ALL: Final[dict[str, Property[Any]]] = {}
 DEPRECATED: Final[dict[str, str]] = {}
 
 
-def _declare(
+def _declare[T](
     name: str, parse: Callable[[str, str], T], default: T, help: str, *old: str
 ) -> Property[T]:
     kind: Kind[T] = Kind(name, "VALUE", help, partial(parse, name), str, ())

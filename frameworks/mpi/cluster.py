@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from frameworks.common.gang import GangRequest, exceeds_limit, never_fits
 from frameworks.runtime.addresses import address_of
@@ -23,8 +23,6 @@ from mesos_py.resources.wording import in_words
 from mesos_py.scheduler.placement import most_in_one_group
 from mesos_py.v1.types_pb2 import Value
 from mesos_py.wait_reasons import awaits_agents, fetch_findings
-
-T = TypeVar("T")
 
 REQUEST_TIMEOUT_S: Final = 10.0
 
@@ -115,7 +113,7 @@ class MasterClient:
             ]
 
 
-async def _in_background(call: Callable[[], T]) -> T:
+async def _in_background[T](call: Callable[[], T]) -> T:
     """Run a call on a daemon thread, so that Ctrl-C does not wait for an election."""
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()
@@ -174,7 +172,7 @@ async def is_reachable(agent: Agent, within_s: float) -> bool:
     try:
         async with asyncio.timeout(within_s):
             _, writer = await asyncio.open_connection(agent.address, agent.port)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     writer.close()
     with contextlib.suppress(OSError):

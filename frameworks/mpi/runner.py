@@ -179,7 +179,7 @@ class Runner:
     # ---- Events ----------------------------------------------------------
 
     async def _handle_events(self) -> None:
-        iterator = cast("AsyncGenerator[Event, None]", aiter(self._client))
+        iterator = cast("AsyncGenerator[Event]", aiter(self._client))
         async with contextlib.aclosing(iterator) as events:
             async for event in events:
                 match event.type:

@@ -10,12 +10,10 @@ import itertools
 import threading
 import weakref
 from collections.abc import Mapping
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class AccumulatorParam(Generic[T]):
+class AccumulatorParam[T]:
     """Defines how to accumulate values of a type. Subclass it to support custom types."""
 
     def zero(self, value: T) -> T:
@@ -50,7 +48,7 @@ _registered: weakref.WeakValueDictionary[int, Accumulator[Any]] = weakref.WeakVa
 _task_accumulators: dict[int, Accumulator[Any]] = {}
 
 
-class Accumulator(Generic[T]):
+class Accumulator[T]:
     """A variable that tasks can only add to and the driver can read.
 
     Create one with `SparkContext.accumulator`.
@@ -99,7 +97,7 @@ class Accumulator(Generic[T]):
         return f"Accumulator<id={self.aid}, value={self._value}>"
 
 
-def create(value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator[T]:
+def create[T](value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator[T]:
     """Create and register an accumulator in the driver.
 
     Raises TypeError if `accum_param` is None and `value` is not a number.

@@ -8,9 +8,7 @@ from __future__ import annotations
 import threading
 import weakref
 from collections.abc import Callable
-from typing import Any, Generic, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 _NO_VALUE = object()
 
@@ -25,7 +23,7 @@ class BroadcastOwner(Protocol):
     def release(self, broadcast_id: int) -> None: ...
 
 
-class Broadcast(Generic[T]):
+class Broadcast[T]:
     """A read-only value shared by all tasks. Create one with `SparkContext.broadcast`."""
 
     def __init__(self, id: int, value: Any, runner: BroadcastOwner | None = None) -> None:

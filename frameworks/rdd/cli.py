@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -18,8 +18,6 @@ from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.defaults import Defaults
 from mesos_py.version import VERSION
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 # -P keeps the working directory off sys.path while our modules load.
 _LAUNCHER: Final = ("-P", "-m", "frameworks.rdd.launcher")
@@ -84,7 +82,7 @@ def _refuse(ctx: click.Context, option: click.Parameter, value: str | None) -> N
         raise InvalidValue(name, value, f"is not supported: {_SPARK_REFUSED[name]}")
 
 
-def _options(function: F) -> F:
+def _options[F: Callable[..., Any]](function: F) -> F:
     """Add the options shared by `submit` and `shell`."""
     decorators = [
         click.option(

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class ResultIterable(Generic[T]):
+class ResultIterable[T]:
     """The grouped values of one key. Supports `len` and repeated iteration."""
 
     def __init__(self, data: Sequence[Any]) -> None:

@@ -106,7 +106,7 @@ def _imports(file: Path) -> Iterator[str]:
     try:
         with warnings.catch_warnings(action="ignore"):
             tree = ast.parse(file.read_bytes())
-    except (OSError, SyntaxError, ValueError, RecursionError):
+    except OSError, SyntaxError, ValueError, RecursionError:
         return  # Python reports it if the file is ever imported.
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):

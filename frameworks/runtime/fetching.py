@@ -62,7 +62,7 @@ class Fetcher:
         self._sockets: dict[_Origin, socket.socket] = {}
         self._closed = False
 
-    def fetch(self, file: str, first: int, remaining: int) -> Generator[bytes, None, None]:
+    def fetch(self, file: str, first: int, remaining: int) -> Generator[bytes]:
         """Yield `remaining` bytes (at least one) of the URL `file`, starting at offset `first`.
 
         Raises FetchError, possibly after yielding data. The caller must verify the content.
@@ -110,7 +110,7 @@ class Fetcher:
             headers = {"Range": f"bytes={first}-{last}", **self._access.headers()}
             connection.request("GET", path, headers=headers)
             return connection.getresponse()
-        except (ConnectionError, ssl.SSLError, http.client.HTTPException):
+        except ConnectionError, ssl.SSLError, http.client.HTTPException:
             self._drop(host)
             if not reused:
                 raise

@@ -9,16 +9,14 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Collection
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from frameworks.runtime import processes
-
-K = TypeVar("K")
 
 _STEP_S: Final = 0.01
 
 
-class ForkLoop(Generic[K]):
+class ForkLoop[K]:
     """Waits for requests on a socket and for child exits.
 
     Attributes:

@@ -15,7 +15,7 @@ def is_alive(process: psutil.Process | int) -> bool:
     try:
         found = psutil.Process(process) if isinstance(process, int) else process
         return found.is_running() and found.status() != psutil.STATUS_ZOMBIE
-    except (psutil.NoSuchProcess, ValueError):
+    except psutil.NoSuchProcess, ValueError:
         return False
 
 

@@ -3,14 +3,18 @@
 A pickle refers to each class and function by its module's path. For example, an RDD file of
 release 0.1.0 names `mesos_py.address.Address`, which is now in `mesos_py.base.address`. Pickles
 that outlive a run are therefore read with `load` or `loads` from this module.
+
+A function that was pickled by value holds bytecode, which no migration can convert for another
+version of Python. Running it would crash the interpreter, so loading it is refused.
 """
 
 from __future__ import annotations
 
 import importlib
 import io
+import opcode
 import pickle
-from types import ModuleType
+import types
 from typing import IO, Any, Final
 
 # The current path for each former path. Add an entry when you move a module whose classes or
@@ -83,6 +87,11 @@ MOVED: Final = {
     "mesos_py.verbosity": "mesos_py.telemetry.log_level",
     "mesos_py.volumes": "mesos_py.builders.volumes",
 }
+# Only these instructions can precede the RESUME with which every function begins.
+_PROLOGUE: Final = {
+    opcode.opmap[name]
+    for name in ("COPY_FREE_VARS", "EXTENDED_ARG", "MAKE_CELL", "POP_TOP", "RETURN_GENERATOR")
+}
 
 
 class Unpickler(pickle.Unpickler):
@@ -92,11 +101,27 @@ class Unpickler(pickle.Unpickler):
         # If a function uses a whole module, cloudpickle stores the call `subimport(PATH)`.
         if (module, name) == ("cloudpickle.cloudpickle", "subimport"):
             return _import_module
+        if (module, name) == ("cloudpickle.cloudpickle", "_builtin_type"):
+            return _builtin_type
         return super().find_class(MOVED.get(module, module), name)
 
 
-def _import_module(path: str) -> ModuleType:
+def _import_module(path: str) -> types.ModuleType:
     return importlib.import_module(MOVED.get(path, path))
+
+
+def _builtin_type(name: str) -> Any:
+    return _code if name == "CodeType" else getattr(types, name)
+
+
+def _code(*parts: Any) -> types.CodeType:
+    """Build a code object, unless its instructions have another Python's numbers."""
+    instructions = next(part for part in parts if isinstance(part, bytes))[::2]
+    if next((each for each in instructions if each not in _PROLOGUE), 0) != opcode.opmap["RESUME"]:
+        raise pickle.UnpicklingError(
+            "the function was stored by another version of Python; submit the job again"
+        )
+    return types.CodeType(*parts)
 
 
 def load(file: IO[bytes]) -> Any:

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 from click.core import ParameterSource
@@ -22,7 +22,6 @@ from mesos_py.telemetry import logs
 if TYPE_CHECKING:
     from frameworks.spark.installation import Installation
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 # Option -> (property, metavar, help)
 _PROPERTY_OPTIONS: Final = {
@@ -83,13 +82,13 @@ def _key(option: str) -> str:
     return option.removeprefix("--").replace("-", "_")
 
 
-def _decorate(function: F, decorators: Sequence[Callable[[F], F]]) -> F:
+def _decorate[F: Callable[..., Any]](function: F, decorators: Sequence[Callable[[F], F]]) -> F:
     for decorator in reversed(decorators):
         function = decorator(function)
     return function
 
 
-def _property_options(function: F) -> F:
+def _property_options[F: Callable[..., Any]](function: F) -> F:
     """Add the options that `submit` and `up` share."""
     file = click.Path(exists=True, dir_okay=False, path_type=Path)
     return _decorate(
@@ -119,7 +118,7 @@ def _property_options(function: F) -> F:
     )
 
 
-def _submit_options(function: F) -> F:
+def _submit_options[F: Callable[..., Any]](function: F) -> F:
     passed = [click.option(option, hidden=True) for option in (*_PASSED, "--deploy-mode")]
     refused = [click.option(each, hidden=True, is_flag=each == "--supervise") for each in _REFUSED]
     return _decorate(function, [*passed, *refused])

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from master.allocator.quantities import Quantities
 
-K = TypeVar("K")
 
-
-class Backlog(Generic[K]):
+class Backlog[K]:
     """The lowest caps that each role or framework has had since it was held back.
 
     An entry that has used up its cap is not reconsidered until the cap rises above that minimum.

@@ -15,7 +15,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final
 
 from master.allocator.claims import Gate
 from master.allocator.cycle import Cycle, Outcome
@@ -76,7 +76,7 @@ from mesos_py.model.messages import Message
 from mesos_py.policy import RolePolicy
 
 # Agent ID -> contenders to consider on that agent (None means all).
-Candidates: TypeAlias = dict[str, Collection[Contender] | None]
+type Candidates = dict[str, Collection[Contender] | None]
 
 # Maximum agents per cycle; the rest are deferred. Offering every agent of a large cluster in one
 # cycle would block the event loop for seconds.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Sequence
 from itertools import count
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.allocation import Refusal
 from mesos_py.resources import Resources
@@ -16,7 +16,7 @@ MAX_PER_AGENT: Final = 8
 _SLACK: Final = 256
 
 # Agent ID -> one contender's filters. Expired filters remain until `Filters.due` removes them.
-FilterTable: TypeAlias = dict[str, list[Refusal]]
+type FilterTable = dict[str, list[Refusal]]
 
 
 def blocked_until(

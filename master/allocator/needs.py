@@ -7,14 +7,14 @@ holds in a role therefore count towards its needs in that role.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.quantities import Quantities, add, subtract, times_in
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Need
 from mesos_py.constraints import ANYWHERE
 
 # A (priority, is_service) pair. Among one user's tasks, a higher rank is served first.
-Rank: TypeAlias = tuple[int, bool]
+type Rank = tuple[int, bool]
 ORDINARY: Rank = (0, False)
 # The name of the `Need` under which `mesos_py.cell` declares tasks that it has already launched.
 RUNNING: Final = "running"

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
-Quantities: TypeAlias = Mapping[str, int]
+type Quantities = Mapping[str, int]
 # No task can run without these, so a zero cap on either blocks the whole offer.
 ESSENTIAL: Final = ("cpus", "mem")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from master.allocator.quantities import add, subtract
 from master.allocator.roles import Role, Roster
@@ -20,7 +20,7 @@ class Entitlement(NamedTuple):
 
 
 # Lookup by (role, framework ID); an empty ID selects the role itself.
-EntitlementLookup: TypeAlias = Callable[[str, str], Entitlement]
+type EntitlementLookup = Callable[[str, str], Entitlement]
 
 
 def standings(

@@ -20,7 +20,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterator, Mapping
 from operator import attrgetter, itemgetter
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol
 
 from master.allocator.past_usage import Past, with_past
 from master.allocator.quantities import add
@@ -31,15 +31,15 @@ from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
 # Level (the negated priority, or 0), share, has declined, number of the last grant, name.
-Key: TypeAlias = tuple[int, float, bool, int, str]
-Tie: TypeAlias = tuple[bool, int, str]
-Kind: TypeAlias = Literal["role", "own", "user", "framework"]
+type Key = tuple[int, float, bool, int, str]
+type Tie = tuple[bool, int, str]
+type Kind = Literal["role", "own", "user", "framework"]
 # Callback that receives a framework ID and the exception that its record raised.
-OnFailure: TypeAlias = Callable[[str, Exception], None]
+type OnFailure = Callable[[str, Exception], None]
 
 _by_key: Final = attrgetter("key")
 # (role, framework ID) -> (position, number of contenders). An empty ID denotes the role.
-Positions: TypeAlias = Mapping[tuple[str, str], tuple[int, int]]
+type Positions = Mapping[tuple[str, str], tuple[int, int]]
 
 # Sort a subset directly if it is this many times smaller than the full set.
 _SPARSE: Final = 8

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from master.allocator.quantities import Quantities
 from master.allocator.roles import Contender
@@ -24,7 +24,7 @@ from mesos_py.victims import OFF
 # - "claim": a task of a transaction.
 # - "pass": a placement that a scheduling pass tries.
 # - "interest": whether a framework could use resources that are on offer to another one.
-Stage: TypeAlias = Literal[
+type Stage = Literal[
     "booked", "backfill", "owed", "poll", "target", "long", "short", "claim", "pass", "interest"
 ]
 BOOKED_STAGES: Final = ("booked", "backfill")

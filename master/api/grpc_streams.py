@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 import grpc.aio
@@ -26,8 +26,8 @@ from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
-Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
-Serve: TypeAlias = Callable[[object, Context], Coroutine[Any, Any, None]]
+type Context = grpc.aio.ServicerContext[Any, Any]
+type Serve = Callable[[object, Context], Coroutine[Any, Any, None]]
 
 
 def add_streams(

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import grpc.aio
 
@@ -42,7 +42,7 @@ from mesos_py.v1 import types_pb2 as pb
 # How long a stream waits for an imminent term; well below the peers' response timeout.
 TERM_WAIT_S: Final = 2.0
 
-Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
+type Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class LeaderState:

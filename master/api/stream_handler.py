@@ -7,7 +7,7 @@ This module decides what reaches the core, and how a stream ends.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from master.api.runtime.link import Link
 from master.api.runtime.links import Links
@@ -22,8 +22,8 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.streams")
 
-OnCall: TypeAlias = Callable[[int, Any, Now], None]
-OnEnd: TypeAlias = Callable[[int, Now], None]
+type OnCall = Callable[[int, Any, Now], None]
+type OnEnd = Callable[[int, Now], None]
 
 
 class StreamHandler:

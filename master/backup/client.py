@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 import grpc.aio
 
@@ -17,8 +17,6 @@ from mesos_py.operator import OperatorClient
 from mesos_py.transport import rpc
 from mesos_py.v1.backup_pb2 import BackupRequest, RestoreRequest, RestoreResponse
 from mesos_py.v1.backup_pb2_grpc import RegistryServiceStub
-
-T = TypeVar("T")
 
 # How long to wait for the leader. This allows for an election plus rewriting a large registry, or
 # for the fsync of a large upload.
@@ -75,7 +73,7 @@ def restore(
     return response.policy_differs
 
 
-def _on_leader(
+def _on_leader[T](
     client: OperatorClient, work: Callable[[RegistryServiceStub], T], patience_s: float = PATIENCE_S
 ) -> T:
     """Run idempotent calls on the leader, starting again after a failover."""
@@ -90,7 +88,7 @@ def _on_leader(
         time.sleep(_RETRY_S)
 
 
-def _attempt(client: OperatorClient, work: Callable[[RegistryServiceStub], T]) -> T:
+def _attempt[T](client: OperatorClient, work: Callable[[RegistryServiceStub], T]) -> T:
     address = client.leader()
     with rpc.open_blocking_channel(address, client.identity) as channel:
         try:

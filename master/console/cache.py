@@ -11,7 +11,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeVar
 
 from mesos_py.telemetry import logs
 
@@ -71,7 +71,7 @@ class Pacer:
         self.longest_s = max(self.longest_s, took_s)
 
 
-Compute: TypeAlias = Callable[[Pacer], Awaitable[T]]
+type Compute[T] = Callable[[Pacer], Awaitable[T]]
 
 
 @dataclass(slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final
 
 from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
@@ -14,8 +14,7 @@ from master.core.state.cluster import Cluster
 from master.jobs.host import JobHost
 from mesos_py.errors import InvalidValue
 
-T = TypeVar("T")
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 PAGE_SIZE: Final = 50
 MAX_PAGE_SIZE: Final = 200
@@ -87,7 +86,7 @@ class Query:
 
 
 @dataclass(frozen=True, slots=True)
-class Listing(Generic[T]):
+class Listing[T]:
     """A list that can be paged.
 
     Attributes:
@@ -147,7 +146,7 @@ class Listing(Generic[T]):
         return best[:depth], total
 
 
-def searchable(
+def searchable[T](
     query: Query,
     records: Sequence[T],
     text: Callable[[T], str],

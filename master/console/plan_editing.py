@@ -168,7 +168,7 @@ def grid(text: str) -> Json | None:
             "groups": [str(each["name"]) for each in groups],
             "cells": cells,
         }
-    except (InvalidValue, TypeError, AttributeError, KeyError):
+    except InvalidValue, TypeError, AttributeError, KeyError:
         return None
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.core.frameworks import executor_messages, framework_lifecycle, standbys, status_updates
 from master.core.offers import accept, inverse_offers, offer_lifecycle, operation_status
@@ -19,7 +19,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.v1 import scheduler_pb2 as sched
 
 Call = sched.Call
-Handler: TypeAlias = Callable[[Cluster, Framework, sched.Call, Now], None]
+type Handler = Callable[[Cluster, Framework, sched.Call, Now], None]
 
 # The most frequent call is dispatched without the table.
 _ACKNOWLEDGE: Final = Call.ACKNOWLEDGE

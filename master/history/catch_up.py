@@ -7,7 +7,7 @@ import contextlib
 import math
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
@@ -21,7 +21,7 @@ from mesos_py.v1 import history_pb2
 log = logs.get("master.history")
 
 # Reads one page of an agent's history. Raises MesosPyError.
-Fetch: TypeAlias = Callable[[Agent, history_pb2.AgentQuery], Awaitable[history_pb2.AgentPage]]
+type Fetch = Callable[[Agent, history_pb2.AgentQuery], Awaitable[history_pb2.AgentPage]]
 
 MAX_PARALLEL: Final = 4
 # The sleep after each page of records, so that copying leaves most of the CPU to scheduling.

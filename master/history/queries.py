@@ -111,7 +111,7 @@ def tasks(db: Db, query: history_pb2.TaskQuery, caller: Caller) -> history_pb2.T
 def _parse_page(token: str) -> tuple[Any, ...]:
     try:
         return _PAGE.unpack(bytes.fromhex(token)) if token else (first_id(MAX_TIME_S), 0)
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         raise InvalidValue("page", token, "is not the next_page of a response") from None
 
 

@@ -6,7 +6,7 @@ import hashlib
 import json
 import math
 import zlib
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from master.core.state.encoded_events import Field
 from master.core.state.records import Executor, Framework, Task
@@ -68,8 +68,8 @@ class Profile(NamedTuple):
 # A `Profile`, followed by the columns of the `launches` table except `id`. The types are chosen for
 # speed: sqlite3 binds a bytearray faster than bytes, and a plain tuple is faster to build than a
 # named tuple.
-Row: TypeAlias = tuple[Profile, int, float, str, float, int, str, str, bytearray]
-_Shared: TypeAlias = tuple[Profile, int, int, bytes, object]
+type Row = tuple[Profile, int, float, str, float, int, str, str, bytearray]
+type _Shared = tuple[Profile, int, int, bytes, object]
 
 
 class Stored(NamedTuple):

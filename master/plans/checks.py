@@ -123,8 +123,8 @@ def check(
         if group.name in capacities and not owner:
             capacity = capacities[group.name]
             owned = auditor.owned_by(tree.root.children)
-            unowned = tuple(map(sub, capacity.part(interval, ""), owned))
-            total = tuple(map(sub, capacity.units, unowned))
+            unowned = tuple(map(sub, capacity.part(interval, ""), owned, strict=False))
+            total = tuple(map(sub, capacity.units, unowned, strict=False))
             balances.append(Balance(group.name, interval, total, unowned))
         for each in auditor.return_times:
             times[each.consumer] = max(each, times.get(each.consumer, each))

@@ -48,7 +48,9 @@ def survey(plan: Plan, agents: Collection[AgentRow]) -> tuple[dict[str, Capacity
             overlaps.setdefault((group.name, other.name), []).append(agent.host.hostname)
         units, hosts, _ = capacities[group.name]
         size = units_of(plan, meters[group.name].measure(agent))
-        capacities[group.name] = Capacity(tuple(map(add, units, size)), hosts + any(size))
+        capacities[group.name] = Capacity(
+            tuple(map(add, units, size, strict=False)), hosts + any(size)
+        )
         members.setdefault(group.name, []).append((agent, size))
         if _cpus(agent) >= _cpus(largest.get(group.name, agent)):
             largest[group.name] = agent
@@ -72,7 +74,9 @@ def _owned_hosts(
         owners, sums = HostOwners(plan, interval), found.setdefault(interval, {})
         for agent, size in agents:
             if owner := owners.of(agent):
-                sums[owner] = tuple(map(add, sums[owner], size)) if owner in sums else size
+                sums[owner] = (
+                    tuple(map(add, sums[owner], size, strict=False)) if owner in sums else size
+                )
     return {each.name: found[""] for each in plan.intervals} | found
 
 

@@ -8,7 +8,7 @@ import re
 import zoneinfo
 from collections.abc import Callable
 from datetime import date, datetime, time
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from master.allocator.plan.expressions import Expression
 from master.allocator.plan.model import SELF, Amount, Hosts
@@ -18,8 +18,7 @@ from mesos_py.config.types import parse_duration
 from mesos_py.errors import InvalidValue, shown
 from mesos_py.policy import parse_amounts
 
-T = TypeVar("T")
-Converter: TypeAlias = Callable[[Any], Any]
+type Converter = Callable[[Any], Any]
 
 MAX_DEPTH: Final = 16
 MAX_HOSTS: Final = 100_000
@@ -35,7 +34,9 @@ _HOST: Final = re.compile(r"[a-z0-9_.:-]{1,255}")
 _HOST_RANGE: Final = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 
 
-def _converter(validator: Callable[..., T], *args: object, **options: object) -> Callable[[Any], T]:
+def _converter[T](
+    validator: Callable[..., T], *args: object, **options: object
+) -> Callable[[Any], T]:
     """Wrap a validator from `fields`, keeping only the reason of its errors.
 
     The plan parser adds the location of the invalid value itself.

@@ -14,7 +14,7 @@ from master.simulator.metrics import Json
 from master.simulator.progress import progress_bar
 from master.simulator.replay.cli import command as replay
 from master.simulator.table import number_column, show_rows
-from mesos_py.cli.options import DURATION, F
+from mesos_py.cli.options import DURATION
 from mesos_py.cli.output import Column
 from mesos_py.cli.summaries import SUMMARIES
 
@@ -30,7 +30,9 @@ def command() -> None:
     """Compare scheduler architectures or replay a trace in virtual time. No cluster is needed."""
 
 
-def _option(name: str, kind: Any, text: str, metavar: str | None = None) -> Callable[[F], F]:
+def _option[F: Callable[..., Any]](
+    name: str, kind: Any, text: str, metavar: str | None = None
+) -> Callable[[F], F]:
     default = getattr(_DEFAULT, name.replace("-", "_"))
     return click.option(
         f"--{name}", type=kind, default=default, show_default=True, help=text, metavar=metavar

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from master.simulator.events import EventLoop
 from master.simulator.experiment import KINDS, Experiment
@@ -18,7 +18,7 @@ RETRY_S: Final = 1.0
 MAX_FRUITLESS_ATTEMPTS: Final = 100
 MAX_ATTEMPTS: Final = 1000
 
-Launch: TypeAlias = tuple[Job, list[int]]
+type Launch = tuple[Job, list[int]]
 
 
 class SharedCell(Protocol):

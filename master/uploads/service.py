@@ -90,7 +90,7 @@ class UploadService:
 
     async def get(
         self, request: pb.GetUploadRequest, caller: Caller
-    ) -> AsyncGenerator[pb.UploadChunk, None]:
+    ) -> AsyncGenerator[pb.UploadChunk]:
         """Stream an upload to an agent. Raises MesosPyError."""
         caller.require(Action.REGISTER_AGENTS)
         caller.hold(Action.REGISTER_AGENTS)
@@ -110,7 +110,7 @@ class UploadService:
         async with contextlib.aclosing(self.read(request)) as chunks:
             return await anext(chunks)
 
-    async def read(self, request: pb.GetUploadRequest) -> AsyncGenerator[pb.UploadChunk, None]:
+    async def read(self, request: pb.GetUploadRequest) -> AsyncGenerator[pb.UploadChunk]:
         """Stream an upload to a caller that is already authorized. Raises MesosPyError."""
         offset = request.offset
         self._readers += 1

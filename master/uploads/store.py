@@ -15,7 +15,7 @@ import shutil
 import tempfile
 from collections.abc import Iterable
 from pathlib import Path
-from typing import IO, Final, TypeAlias
+from typing import IO, Final
 
 from master.uploads.files import PARTIAL, UploadFile
 from master.uploads.flags import UploadFlags
@@ -48,7 +48,7 @@ _FILE_NAME: Final = re.compile(r"([0-9a-f]{64})-([0-9a-f]{64})")
 
 # The SHA-256 digests of the user name and of the content. The user name is hashed because it may
 # not be a valid file name.
-_Key: TypeAlias = tuple[str, str]
+type _Key = tuple[str, str]
 
 
 def _key(user: str, digest: str) -> _Key:

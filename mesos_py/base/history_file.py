@@ -17,7 +17,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
@@ -29,7 +29,7 @@ from mesos_py.telemetry import logs
 log = logs.get("history")
 
 T = TypeVar("T")
-Db: TypeAlias = sqlite3.Connection
+type Db = sqlite3.Connection
 
 NAME: Final = "history.sqlite"
 # Disk space that the history leaves free for the master's registry or the agent's checkpoint. The

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 # A quarter of one scheduling round in master.api.runtime.fair_queue.
 SLICE_S: Final = 0.005
@@ -12,9 +12,6 @@ SLICE_S: Final = 0.005
 # waits for one slice in each.
 LEAST_S: Final = 0.0005
 SHARE: Final = 0.25
-
-T = TypeVar("T")
-M = TypeVar("M")
 
 
 class Pace:
@@ -39,7 +36,7 @@ class Pace:
             self._until_s = resumed_s + min(budget_s, self._slice_s)
 
 
-async def sliced(
+async def sliced[T, M](
     convert: Callable[[T], M | None], items: Iterable[T], slices: float | Pace
 ) -> list[M]:
     """Map `convert` over `items`, dropping None results and yielding to the loop periodically.

@@ -8,14 +8,12 @@ from __future__ import annotations
 import heapq
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final, Generic, TypeVar
-
-K = TypeVar("K", bound=tuple[str, ...])
+from typing import Final
 
 _MIN_HEAP_TO_COMPACT: Final = 64
 
 
-class Timers(Generic[K]):
+class Timers[K: tuple[str, ...]]:
     """A priority queue with at most one deadline per key.
 
     A key is a tuple of strings whose first element is the kind of timer, such as

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.config.types import size_bytes
 from mesos_py.errors import InvalidValue
@@ -20,7 +20,7 @@ from mesos_py.v1.types_pb2 import (
 )
 
 # (soft, hard), one value for both, or None for unlimited.
-Limit: TypeAlias = int | tuple[int, int] | None
+type Limit = int | tuple[int, int] | None
 
 _MAX_RLIMIT: Final = 2**63 - 1
 _RLIMIT_TYPES: Final = {

@@ -14,15 +14,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from decimal import Decimal
-from typing import TypeVar
 
 from mesos_py.errors import InsufficientResources
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import with_volumes_as
 from mesos_py.resources.usable import take_any
 from mesos_py.v1.types_pb2 import Offer
-
-T = TypeVar("T")
 
 
 def resources_of(offer: Offer) -> Resources:
@@ -83,7 +80,7 @@ class Room:
         return wanted if self.take(wanted) else None
 
 
-def match_offers(
+def match_offers[T](
     offers: Iterable[Offer],
     waiting: Iterable[T],
     needs: Callable[[T], Resources],

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import string
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeAlias
 
 from mesos_py.base.ids import check_id
 from mesos_py.builders.containers import fit
@@ -36,11 +35,11 @@ from mesos_py.v1.types_pb2 import (
 )
 
 # The offer or agent on which a task runs.
-Place: TypeAlias = Offer | AgentID | str
+type Place = Offer | AgentID | str
 # A shell command for `sh -c`, or a complete argv.
-Command: TypeAlias = str | Sequence[str]
+type Command = str | Sequence[str]
 # A file to fetch into the sandbox; see `uri`.
-Uri: TypeAlias = CommandInfo.URI | str
+type Uri = CommandInfo.URI | str
 
 
 def command_task(

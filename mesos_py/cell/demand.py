@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from itertools import chain
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesos_py.cell.job import Job
 from mesos_py.cell.transaction import Transaction
@@ -21,7 +21,7 @@ from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 # An upper bound on the protobuf tag and length bytes that precede each `Need` in a call.
 _FRAMING_BYTES: Final = 4
 
-NeedFor: TypeAlias = Callable[[Job, TaskInfo], Need | None]
+type NeedFor = Callable[[Job, TaskInfo], Need | None]
 
 
 class Running(NamedTuple):

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.cell.backoff import CommitBackoff
 from mesos_py.cell.demand import Demand
@@ -24,7 +24,7 @@ from mesos_py.v1.types_pb2 import TaskInfo
 MAX_PENDING: Final = 500
 
 
-Place: TypeAlias = Callable[[Transaction, Sequence[TaskInfo]], None]
+type Place = Callable[[Transaction, Sequence[TaskInfo]], None]
 
 
 @dataclass(slots=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from mesos_py.base.ids import check_id
 from mesos_py.cell.view import CellAgent, CellView
@@ -17,7 +17,7 @@ from mesos_py.resources.vector import EMPTY, total
 from mesos_py.v1.cell_pb2 import Commit, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo
 
-ConflictCheck: TypeAlias = Literal["resources", "version"]
+type ConflictCheck = Literal["resources", "version"]
 
 # Rejections caused by changes that the scheduler had not seen.
 CONFLICTS: Final = frozenset(

@@ -31,7 +31,7 @@ def moment(option: str, text: str) -> float:
         if text[4:5] == "-":
             return max(0.0, datetime.datetime.fromisoformat(text).timestamp())
         return ago(option, float(duration_s.read(text)))
-    except (ValueError, OverflowError, InvalidValue):
+    except ValueError, OverflowError, InvalidValue:
         reason = "must be a duration such as 30d, or a time such as 2026-03-01 or 2026-03-01T22:00Z"
         raise InvalidValue(option, text, reason) from None
 

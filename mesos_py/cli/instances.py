@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import find, history, work
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.types_pb2 import Task
 
-_Json: TypeAlias = dict[str, Any]
+type _Json = dict[str, Any]
 
 ALL_TASKS: Final = {"limit": "200000"}
 
@@ -113,7 +113,7 @@ def work_before(client: OperatorClient, text: str, named: list[Task], *, live: b
         return None
     try:
         found = work.resolve_if_available(client, text, live=live)
-    except (InvalidValue, Unavailable):
+    except InvalidValue, Unavailable:
         if not named:
             raise
         return None

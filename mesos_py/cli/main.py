@@ -237,7 +237,7 @@ def run(args: Sequence[str] | None = None) -> int:
         result = group.main(args, prog_name="mesos-py", standalone_mode=False)
         sys.stdout.flush()
         return result if isinstance(result, int) else Exit.OK
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         return Exit.INTERRUPTED
     except click.exceptions.NoArgsIsHelpError as error:
         error.show()

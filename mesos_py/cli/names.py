@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from mesos_py.errors import Conflict, NotFound
 
-T = TypeVar("T")
 MAX_LISTED: Final = 8
 
 
@@ -25,7 +24,7 @@ class Named(NamedTuple):
     alias: str = ""
 
 
-def resolve(kind: str, text: str, things: Sequence[T], named: Callable[[T], Named]) -> T:
+def resolve[T](kind: str, text: str, things: Sequence[T], named: Callable[[T], Named]) -> T:
     """Return the single item of `things` that matches `text`.
 
     Raises NotFound if none matches, and Conflict, listing the candidates, if several do.

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 NOTIFY_OPTIONS: Final = ("notify", "notify_on", "notify_via")
 
 
-def notify_options(command: F) -> F:
+def notify_options[F: Callable[..., Any]](command: F) -> F:
     """Add --notify, --notify-on and --notify-via to a command."""
     notify = click.option(
         "--notify", is_flag=True, help="Send a message when the job ends or needs attention."

@@ -6,7 +6,7 @@ import contextlib
 import functools
 import os
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final
 
 import click
 from click.core import ParameterSource
@@ -22,9 +22,6 @@ if TYPE_CHECKING:
     from mesos_py.json_client import JsonClient
     from mesos_py.operator import OperatorClient
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 MASTER_VARIABLE: Final = master_address.MASTER_VARIABLE
 DEFAULT_TIMEOUT: Final = "10s"
@@ -101,7 +98,7 @@ def _identity_role() -> str:
     return default_role()
 
 
-def master_option(function: F) -> F:
+def master_option[F: Callable[..., Any]](function: F) -> F:
     """Add --master to a command. Its value is None if no master is configured."""
     return click.option(
         "--master",
@@ -165,7 +162,7 @@ def _open_for_queries(master: str | None, timeout_s: float) -> JsonClient:
     return _open(JsonClient, master, timeout_s)
 
 
-def _open(kind: Callable[..., T], master: str | None, timeout_s: float) -> T:
+def _open[T](kind: Callable[..., T], master: str | None, timeout_s: float) -> T:
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
     client = kind(
@@ -177,17 +174,17 @@ def _open(kind: Callable[..., T], master: str | None, timeout_s: float) -> T:
     return client
 
 
-def with_master(function: Callable[Concatenate[OperatorClient, P], T]) -> Callable[..., T]:
+def with_master[**P, T](function: Callable[Concatenate[OperatorClient, P], T]) -> Callable[..., T]:
     """Decorate a command to add --master and --timeout and pass it an open client."""
     return _with_client(open_master, function)
 
 
-def with_json_client(function: Callable[Concatenate[JsonClient, P], T]) -> Callable[..., T]:
+def with_json_client[**P, T](function: Callable[Concatenate[JsonClient, P], T]) -> Callable[..., T]:
     """Decorate a command like `with_master`, but pass it a client that starts more quickly."""
     return _with_client(_open_for_queries, function)
 
 
-def _with_client(
+def _with_client[T](
     connect: Callable[[str | None, float], Any], function: Callable[..., T]
 ) -> Callable[..., T]:
     @master_option

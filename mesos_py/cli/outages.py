@@ -26,7 +26,7 @@ def await_agent(client: OperatorClient, task: Task) -> bool:
             reason = _wait_reason(client, task)
         except NotFound:
             reason = ""
-        except (Unavailable, NotLeader):
+        except Unavailable, NotLeader:
             reason = said  # The wait outlasts a restart of the master.
         if not reason:
             return bool(said)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
 from mesos_py.errors import InvalidValue
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 TOPOLOGY_OPTIONS: Final = ("same", "prefer_same")
 
@@ -25,7 +23,7 @@ _PREFER_SAME: Final = click.option(
 )
 
 
-def topology_options(command: F) -> F:
+def topology_options[F: Callable[..., Any]](command: F) -> F:
     """Add --same and --prefer-same to a command."""
     return _SAME(_PREFER_SAME(command))
 

@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -17,13 +17,12 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from mesos_py.uploads.client import Progress
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 # Interval between progress lines if stderr is not a terminal.
 _LINE_S: Final = 5.0
 
 
-def upload_options(command: F) -> F:
+def upload_options[F: Callable[..., Any]](command: F) -> F:
     """Add `--upload` and `--upload-exclude` to a command.
 
     The command receives the values in its `uploads` and `upload_exclude` parameters.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from mesos_py.errors import Conflict, Forbidden
 from mesos_py.model.work_names import RESOLVE_PATH, Work
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 # Sends a method, a path and a query to the jobs API, and returns the decoded reply.
-Request: TypeAlias = Callable[[str, str, Mapping[str, str]], Any]
+type Request = Callable[[str, str, Mapping[str, str]], Any]
 
 
 def resolve(send: Request, text: str, *, live: bool = False, kind: str = "any") -> Work | None:
@@ -34,7 +34,7 @@ def resolve_if_available(client: OperatorClient, text: str, *, live: bool) -> Wo
     """Resolve `text`, or return None if the master offers the caller no jobs API."""
     try:
         return resolve(partial(request, client), text, live=live)
-    except (Conflict, Forbidden):
+    except Conflict, Forbidden:
         return None
 
 
@@ -65,5 +65,5 @@ def own_user() -> str:
 
     try:
         return default_user()
-    except (KeyError, OSError, ImportError):
+    except KeyError, OSError, ImportError:
         return "nobody"

@@ -13,13 +13,11 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import types
 from mesos_py.errors import InvalidValue
-
-T = TypeVar("T")
 
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _DIRECTION_OVERRIDE: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
@@ -131,7 +129,9 @@ def array(where: str, value: object, limit: int | None = None) -> list[Any]:
     return value
 
 
-def items(where: str, value: object, limit: int, item: Callable[[str, object], T]) -> tuple[T, ...]:
+def items[T](
+    where: str, value: object, limit: int, item: Callable[[str, object], T]
+) -> tuple[T, ...]:
     """Validate a list, and each entry with `item`."""
     entries = array(where, value, limit)
     return tuple(item(f"{where}[{index}]", each) for index, each in enumerate(entries))

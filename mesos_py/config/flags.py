@@ -20,7 +20,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar, cast, overload
+from typing import Any, Final, TypeVar, cast, overload
 
 import click
 
@@ -53,8 +53,6 @@ from mesos_py.config.types import (
 )
 from mesos_py.errors import InvalidValue
 
-T = TypeVar("T")
-C = TypeVar("C")
 F = TypeVar("F", bound=Callable[..., Any])
 Check = Callable[[Any], None]
 Warn = Callable[[str], None]
@@ -74,7 +72,7 @@ _CLIENT_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"
 
 
 @dataclass(frozen=True)
-class Flag(Generic[T]):
+class Flag[T]:
     """A declared flag. `name` is the command-line spelling, such as "offer-timeout"."""
 
     name: str
@@ -116,7 +114,7 @@ REQUIRED: Final = _Required()
 
 
 @overload
-def flag(
+def flag[T](
     default: _Required,
     *,
     kind: Kind[T],
@@ -127,7 +125,7 @@ def flag(
     group: str = ...,
 ) -> T: ...
 @overload
-def flag(
+def flag[T](
     default: None,
     *,
     kind: Kind[T],
@@ -138,7 +136,7 @@ def flag(
     group: str = ...,
 ) -> T | None: ...
 @overload
-def flag(
+def flag[T](
     default: T,
     *,
     kind: Kind[T],
@@ -220,7 +218,7 @@ def print_warning(message: str) -> None:
     click.echo(f"mesos-py: warning: {message}", err=True)
 
 
-def load(
+def load[C](
     cls: type[C],
     env_prefix: str,
     *,
@@ -310,7 +308,7 @@ def click_options(cls: type[Any], env_prefix: str = "") -> Callable[[F], F]:
     return decorate
 
 
-def from_command(
+def from_command[C](
     cls: type[C],
     env_prefix: str,
     options: Mapping[str, object],

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import click
 
@@ -47,7 +47,6 @@ _LOOSE_NUMBER: Final = re.compile(
 )
 
 Convert = Callable[[str], str]
-C = TypeVar("C")
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,7 +283,7 @@ class MesosCommand(config.GroupedCommand):
         return super().parse_args(ctx, args)
 
 
-def from_command(
+def from_command[C](
     table: Table,
     flags_class: type[C],
     env_prefix: str,

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.address import Address, parse_address
 from mesos_py.errors import InvalidValue
@@ -16,7 +16,6 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from fractions import Fraction
 
-T = TypeVar("T")
 
 # Values must fit a signed 64-bit protobuf or SQLite integer.
 MAX_INTEGER: Final = 2**63 - 1
@@ -25,7 +24,7 @@ MAX_DURATION_S: Final = 9_223_372_036.0
 
 
 @dataclass(frozen=True)
-class Kind(Generic[T]):
+class Kind[T]:
     """A flag value type.
 
     `parse` raises ValueError or InvalidValue, and `parse(show(value)) == value` for every value.

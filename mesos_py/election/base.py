@@ -60,16 +60,16 @@ class Detector(ABC):
 
     # These methods are optional: a detector that observes elections does not need them.
 
-    def accepted(self, leader: types_pb2.MasterInfo) -> None:  # noqa: B027
+    def accepted(self, leader: types_pb2.MasterInfo) -> None:
         """Record that `leader` accepted the caller's registration or subscription."""
 
-    def hint(self, address: Address) -> None:  # noqa: B027
+    def hint(self, address: Address) -> None:
         """Record that a standby master redirected the caller to `address`."""
 
-    def failed(self, address: Address) -> None:  # noqa: B027
+    def failed(self, address: Address) -> None:
         """Record a failed or lost connection. Accepts any address, any number of times."""
 
-    async def close(self) -> None:  # noqa: B027
+    async def close(self) -> None:
         """Release the detector's resources. Idempotent."""
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.base.bounded_set import Recent
 from mesos_py.base.clock import Clock
@@ -57,7 +57,7 @@ class Disconnected:
     final: bool
 
 
-Item: TypeAlias = pb.Event | Disconnected
+type Item = pb.Event | Disconnected
 
 
 class ExecutorSession:

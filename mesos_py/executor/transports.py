@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import grpc.aio
 
@@ -19,8 +19,8 @@ from mesos_py.v1 import executor_pb2 as pb
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.version import VERSION
 
-Take: TypeAlias = Callable[[], pb.Calls | None]
-Receive: TypeAlias = Callable[[pb.Events], Awaitable[None]]
+type Take = Callable[[], pb.Calls | None]
+type Receive = Callable[[pb.Events], Awaitable[None]]
 
 PATH: Final = "/api/v1/executor"
 

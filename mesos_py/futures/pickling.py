@@ -134,11 +134,6 @@ def _load_cached_function(key: bytes, function: Any, parameters: dict[str, Any])
     return cached
 
 
-def _reduce_cached_property(cached: functools.cached_property[Any]) -> tuple[Any, ...]:
-    """Pickle a `cached_property` without the unpicklable lock that it has in Python 3.11."""
-    return functools.cached_property, (cached.func,), {"attrname": cached.attrname}
-
-
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A cloudpickle pickler that keeps source file names and supports the `functools` caches."""
 
@@ -146,7 +141,6 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         {
             CodeType: _reduce_code,
             functools._lru_cache_wrapper: _reduce_cached_function,
-            functools.cached_property: _reduce_cached_property,
         },
         cloudpickle.Pickler.dispatch_table,
     )

@@ -137,7 +137,7 @@ class _Supervisor:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._receive(reader))
                 tasks.create_task(self._work())
-        except* (EOFError, ConnectionError):
+        except* EOFError, ConnectionError:
             pass
         finally:
             self._stop_runner(0 if self._busy else _EXIT_S)
@@ -261,7 +261,7 @@ class _Supervisor:
                 frame = await wire.read_frame(runner.reader)
         except TimeoutError:
             kind, code = Kind.TIMED_OUT, runner.stop(0)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             died_idle = runner.calls and not runner.has_started(call_id)
             kind, code = Kind.RETURNED if died_idle else Kind.CRASHED, runner.stop(_EXIT_S)
             if kind == Kind.CRASHED and -code in (signal.SIGKILL, signal.SIGTERM):

@@ -14,9 +14,9 @@ import os
 import socket
 import struct
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
-Ip: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
+type Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 # linux/netlink.h, sock_diag.h and inet_diag.h
 _NETLINK_SOCK_DIAG: Final = 4

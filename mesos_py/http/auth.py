@@ -26,7 +26,7 @@ class Credentials:
             return None
         try:
             given = base64.b64decode(encoded.strip(), validate=True).decode()
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return None
         # As in Mesos, neither part may contain a colon.
         if given.count(":") != 1:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable, Iterator
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.descriptor import Descriptor, FileDescriptor
@@ -19,8 +19,6 @@ from google.protobuf.message import DecodeError, Message
 from mesos_py.base.descriptors import is_repeated, is_required
 from mesos_py.errors import InvalidValue
 from mesos_py.http.presence import REQUIRED
-
-M = TypeVar("M", bound=Message)
 
 _POOL: Final = descriptor_pool.DescriptorPool()
 _ADDED: Final[set[str]] = set()
@@ -42,7 +40,7 @@ def dumps(message: Message) -> bytes:
     return bytes(proto2.SerializePartialToString())
 
 
-def loads(kind: type[M], data: bytes, where: str = "body") -> M:
+def loads[M: Message](kind: type[M], data: bytes, where: str = "body") -> M:
     """Parse a protobuf body. Raises InvalidValue if it is malformed or lacks a required field."""
     try:
         message = kind.FromString(data)

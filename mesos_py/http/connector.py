@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import weakref
 from typing import Any
 
@@ -48,8 +47,6 @@ class Connector(aiohttp.TCPConnector):
         if transports := list(self._tls_transports):
             self._tls_transports.clear()
             for transport in transports:
-                # Early releases of Python 3.11 raise this for a transport that was closed twice.
-                with contextlib.suppress(AttributeError):
-                    transport.abort()
+                transport.abort()
             # The sockets close in the next iteration.
             await asyncio.sleep(0)

@@ -11,7 +11,7 @@ import io
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -35,9 +35,6 @@ from mesos_py.http.recordio import Reader
 from mesos_py.security.tls import tls_errors
 from mesos_py.transport.exchange import Conversation, closed_by
 
-Call = TypeVar("Call", bound=Message)
-Event = TypeVar("Event", bound=Message)
-
 STREAM_ID: Final = "Mesos-Stream-Id"
 # After a failed call, wait this long to see whether the stream itself has ended.
 MOMENT_S: Final = 0.5
@@ -51,7 +48,7 @@ _RETRYABLE: Final = frozenset({404, 408, 429})
 
 
 @dataclass(frozen=True)
-class Api(Generic[Call, Event]):
+class Api[Call: Message, Event: Message]:
     """The endpoint and message types of the scheduler or executor HTTP API."""
 
     url: str
@@ -70,7 +67,7 @@ class Api(Generic[Call, Event]):
     context: Callable[[], ssl.SSLContext | None] = lambda: None
 
 
-class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
+class HttpConversation[Call: Message, Event: Message](Conversation[Any, Any]):
     """A `Conversation` over HTTP. Outgoing batches must have a `calls` field."""
 
     def __init__(

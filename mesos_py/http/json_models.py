@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf.message import Message
 
@@ -17,9 +17,9 @@ from mesos_py.resources import ranges as rng
 from mesos_py.resources.reservation_keys import is_reserved, put_both_forms, role_of
 from mesos_py.v1 import types_pb2 as pb
 
-Shape: TypeAlias = dict[str, Any]
+type Shape = dict[str, Any]
 # Converts a message to JSON-compatible values.
-AsJson: TypeAlias = Callable[[Message], Any]
+type AsJson = Callable[[Message], Any]
 
 # Clients expect these keys even when the quantity is zero.
 _ALWAYS: Final = {"cpus": 0.0, "gpus": 0.0, "mem": 0.0, "disk": 0.0}

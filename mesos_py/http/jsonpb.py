@@ -15,7 +15,7 @@ import json
 import math
 import re
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -23,8 +23,6 @@ from google.protobuf.message import Message
 from mesos_py.errors import InvalidValue
 from mesos_py.http.fields import OURS, Field, fields_of, key_text
 from mesos_py.http.jsontext import text_of
-
-M = TypeVar("M", bound=Message)
 
 MAX_DEPTH: Final = 64
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?", re.ASCII)
@@ -127,7 +125,7 @@ def _double(value: float) -> float | str:
 # --- Decoding ------------------------------------------------------------------------------------
 
 
-def loads(kind: type[M], text: bytes, where: str = "body") -> M:
+def loads[M: Message](kind: type[M], text: bytes, where: str = "body") -> M:
     """Parse JSON into a message. Raises InvalidValue naming the field and its value."""
     return from_object(kind, parsed(text, where), where)
 
@@ -145,7 +143,7 @@ def parsed(text: bytes, where: str = "body") -> dict[str, Any]:
     return content
 
 
-def from_object(kind: type[M], content: dict[str, Any], where: str = "body") -> M:
+def from_object[M: Message](kind: type[M], content: dict[str, Any], where: str = "body") -> M:
     """Build a message from a decoded JSON object. Raises InvalidValue."""
     message = kind()
     _fill(message, content, "", 1, where)

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable
 from json.encoder import encode_basestring_ascii as _quoted
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 from mesos_py.http.fields import OURS, Field, fields_of, key_text
 from mesos_py.v1 import types_pb2 as pb
 
-Write: TypeAlias = Callable[[Any], str]
+type Write = Callable[[Any], str]
 
 # Message types whose JSON is cached.
 _CACHED_TYPES: Final = frozenset({pb.Resource.DESCRIPTOR, pb.Attribute.DESCRIPTOR})
@@ -44,7 +44,7 @@ class _Plan:
 
 
 # Keyed by descriptor and by whether extension fields are included.
-_Plans: TypeAlias = dict[tuple[Any, bool], _Plan]
+type _Plans = dict[tuple[Any, bool], _Plan]
 _PLANS: Final[_Plans] = {}
 _PLANS_LOCK: Final = threading.Lock()
 

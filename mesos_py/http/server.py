@@ -13,7 +13,7 @@ import socket
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, cast
 
 from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
@@ -35,8 +35,8 @@ from mesos_py.telemetry import logs
 
 log = logs.get("http")
 
-Answer: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
-Refuse: TypeAlias = Callable[[MesosPyError], web.Response]
+type Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
+type Refuse = Callable[[MesosPyError], web.Response]
 
 # aiohttp requires an idle timeout, so use one that never expires in practice.
 _NEVER_S: Final = 10 * 365 * 86400.0

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
@@ -74,7 +74,7 @@ class TcpProbe(NetworkProbe):
     ipv6: bool = False
 
 
-Probe: TypeAlias = CommandProbe | HttpProbe | TcpProbe
+type Probe = CommandProbe | HttpProbe | TcpProbe
 
 
 @dataclass(frozen=True)

@@ -98,6 +98,6 @@ def _plain(value: object) -> object:
     try:
         if len(json.dumps(value, allow_nan=False)) <= 200:
             return value
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         pass
     return errors.shortened(value, 200)

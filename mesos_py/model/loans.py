@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from mesos_py.errors import shortened
 from mesos_py.v1.types_pb2 import TaskPause
@@ -22,8 +22,7 @@ BORROWER_SLOWDOWN: Final = 5 / 4
 _MAX_SECONDS: Final = 1e10
 
 # The start and the end of a loan.
-Span: TypeAlias = tuple[float, float]
-K = TypeVar("K")
+type Span = tuple[float, float]
 
 
 def longest_loan_s(recent: Sequence[Span], now_s: float) -> float:
@@ -38,7 +37,7 @@ def longest_loan_s(recent: Sequence[Span], now_s: float) -> float:
     return max(0.0, edge_s - needed_s + PERIOD_S - now_s)
 
 
-def ceded_cpus(debt: int, lenders: Mapping[K, int], borrowers: Mapping[K, int]) -> dict[K, int]:
+def ceded_cpus[K](debt: int, lenders: Mapping[K, int], borrowers: Mapping[K, int]) -> dict[K, int]:
     """Return how many of their milli-CPUs the tasks of an overcommitted agent do without.
 
     For example, a task with 4 CPUs lends 1 CPU. The lender cedes 0.8 CPUs and the borrower 0.2, so

@@ -60,7 +60,7 @@ def decode(chunk: bytes) -> Iterator[Record]:
         try:
             number, mode, size, name_bytes, data_bytes = _HEADER.unpack_from(chunk, end)
             kind = Kind(number)
-        except (struct.error, ValueError):
+        except struct.error, ValueError:
             raise malformed("invalid record header") from None
         name_at = end + _HEADER.size
         data_at = name_at + name_bytes

@@ -6,7 +6,7 @@ import functools
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from mesos_py import (
     CellView,
@@ -48,10 +48,8 @@ log = logs.get("workers")
 MAINTENANCE_LEAD_S: Final = 40.0
 _LOG_TAIL_BYTES: Final = 2000
 
-PoolT = TypeVar("PoolT", bound=ExecutorPool)
 
-
-class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
+class PoolScheduler[PoolT: ExecutorPool](Scheduler, ABC):
     """A scheduler that feeds events to a pool and executes its commands.
 
     The pool and the subclass hooks are used only on one thread, the core thread (`_core`).

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from decimal import Decimal
-from typing import TypeAlias
 
 from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidResources, InvalidValue
@@ -13,7 +12,7 @@ from mesos_py.resources.reservation_keys import key_from
 from mesos_py.resources.scalars import MAX_TEXT, NAME, checked_ranges, checked_set, to_milli
 from mesos_py.v1 import types_pb2 as pb
 
-Parts: TypeAlias = tuple[dict[str, int], dict[str, Ranges], dict[str, frozenset[str]]]
+type Parts = tuple[dict[str, int], dict[str, Ranges], dict[str, frozenset[str]]]
 
 # Without re.ASCII, \d matches all Unicode digits.
 _NUMBER = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,3})?", re.ASCII)

@@ -7,9 +7,8 @@ overlapping. `normalised` converts arbitrary pairs to this form.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
 
-Ranges: TypeAlias = tuple[tuple[int, int], ...]
+type Ranges = tuple[tuple[int, int], ...]
 
 
 def normalised(pairs: Iterable[tuple[int, int]]) -> Ranges:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
@@ -93,7 +93,7 @@ def _unpickle(need: Need, state: list[Any]) -> None:
 Need.__setstate__ = _unpickle  # type: ignore[attr-defined]
 
 # The tuple form is (name, resources, count).
-NeedLike: TypeAlias = Need | tuple[str, Resources, int]
+type NeedLike = Need | tuple[str, Resources, int]
 
 
 def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Request]:

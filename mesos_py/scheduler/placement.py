@@ -9,11 +9,8 @@ from __future__ import annotations
 import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 from mesos_py.resources import Resources
-
-T = TypeVar("T")
 
 
 def best_fit(free: Resources) -> tuple[int, int]:
@@ -22,7 +19,7 @@ def best_fit(free: Resources) -> tuple[int, int]:
     return scalars.get("gpus", 0), scalars.get("cpus", 0)
 
 
-def gang_order(
+def gang_order[T](
     agents: Iterable[T],
     members: int,
     *,
@@ -54,7 +51,7 @@ def gang_order(
     return order
 
 
-def divide_gang(
+def divide_gang[T](
     room: Mapping[T, int],
     members: int,
     *,
@@ -86,7 +83,7 @@ def divide_gang(
     return counts
 
 
-def tightest_groups(agents: Iterable[tuple[T, str | None, int]], members: int) -> list[list[T]]:
+def tightest_groups[T](agents: Iterable[tuple[T, str | None, int]], members: int) -> list[list[T]]:
     """Group agents by their value of an attribute, and return the groups that can hold a gang.
 
     The group with the least spare room comes first, which keeps large groups for large gangs.

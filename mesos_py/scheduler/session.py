@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.base.clock import Clock
 from mesos_py.cell.session import CellSession
@@ -86,7 +86,7 @@ class Disconnected:
     reason: str
 
 
-Item: TypeAlias = pb.Event | Disconnected
+type Item = pb.Event | Disconnected
 
 
 class SchedulerSession:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.election import Detector, parse_master
@@ -25,8 +25,8 @@ from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1.scheduler_pb2_grpc import SchedulerServiceStub
 from mesos_py.version import VERSION
 
-Take: TypeAlias = Callable[[], pb.Calls | None]
-Receive: TypeAlias = Callable[[pb.Events], Awaitable[None]]
+type Take = Callable[[], pb.Calls | None]
+type Receive = Callable[[pb.Events], Awaitable[None]]
 
 HTTP: Final = "http://"
 # HTTP transport with leader detection through ZooKeeper.
@@ -56,7 +56,7 @@ class Line(ABC):
     async def close(self) -> None: ...
 
 
-Dial: TypeAlias = Callable[[Address], Line]
+type Dial = Callable[[Address], Line]
 
 
 class RpcLine(Line):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py import constraints
 from mesos_py.base.ids import check_id
@@ -34,17 +34,17 @@ from mesos_py.v1.types_pb2 import (
 )
 
 # Accepted argument types. Every id may be a message or a string.
-OfferLike: TypeAlias = Offer | OfferID | str
-InverseOfferLike: TypeAlias = InverseOffer | OfferID | str
-AgentLike: TypeAlias = AgentID | str
-TaskLike: TypeAlias = TaskID | str
-ExecutorLike: TypeAlias = ExecutorID | str
-FiltersLike: TypeAlias = Filters | float | None
-ReconcileLike: TypeAlias = TaskStatus | TaskLike | tuple[TaskLike, AgentLike | None]
-OperationLike: TypeAlias = (
+type OfferLike = Offer | OfferID | str
+type InverseOfferLike = InverseOffer | OfferID | str
+type AgentLike = AgentID | str
+type TaskLike = TaskID | str
+type ExecutorLike = ExecutorID | str
+type FiltersLike = Filters | float | None
+type ReconcileLike = TaskStatus | TaskLike | tuple[TaskLike, AgentLike | None]
+type OperationLike = (
     OperationStatus | OperationID | str | tuple[OperationID | str, AgentLike | None]
 )
-RoleConstraints: TypeAlias = pb.OfferConstraints.RoleConstraints
+RoleConstraints = pb.OfferConstraints.RoleConstraints
 
 # The maximum filter duration in Mesos.
 MAX_REFUSE_S: Final = 365 * 86400.0

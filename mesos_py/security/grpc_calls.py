@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc.aio
 
@@ -15,8 +15,8 @@ from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import rpc
 
-Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
-Identify: TypeAlias = Callable[[Context], object]
+type Context = grpc.aio.ServicerContext[Any, Any]
+type Identify = Callable[[Context], object]
 
 
 def bind_guarded(server: grpc.aio.Server, ip: str, port: int, guard: Guard) -> int:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import sys
 import time
 import weakref
 from collections.abc import Callable, Collection, Mapping
@@ -439,11 +438,7 @@ def _read_chain(connection: ssl.SSLObject) -> str:
     if (own := connection.getpeercert(binary_form=True)) is None:
         return ""
     # Read the unverified chain, because a resumed session has no verified chain.
-    if sys.version_info >= (3, 13):
-        blocks = map(ssl.DER_cert_to_PEM_cert, connection.get_unverified_chain())
-    else:
-        sent = connection._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
-        blocks = (each.public_bytes() for each in sent or ())
+    blocks = map(ssl.DER_cert_to_PEM_cert, connection.get_unverified_chain())
     return "".join(blocks) or ssl.DER_cert_to_PEM_cert(own)
 
 

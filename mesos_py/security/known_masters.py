@@ -103,7 +103,7 @@ class KnownMasters:
         """Return whether the `content` of a signed list equals the stored list."""
         try:
             return MasterList.parse(json.loads(content)) == self.learned
-        except (ValueError, RecursionError, InvalidValue):
+        except ValueError, RecursionError, InvalidValue:
             return False
 
     def learn(self, signed: SignedMasterList, get_tls: Callable[[], Tls | None]) -> None:

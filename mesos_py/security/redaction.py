@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from mesos_py.v1 import types_pb2 as pb
-
-M = TypeVar("M", pb.TaskInfo, pb.Task, pb.ExecutorInfo)
 
 
 def redact(message: pb.TaskInfo | pb.Task | pb.ExecutorInfo) -> None:
@@ -30,7 +26,7 @@ def redact(message: pb.TaskInfo | pb.Task | pb.ExecutorInfo) -> None:
             redact(message.executor)
 
 
-def redacted(message: M) -> M:
+def redacted[M: (pb.TaskInfo, pb.Task, pb.ExecutorInfo)](message: M) -> M:
     """Return a copy of the message without the data of its secrets."""
     copy = type(message)()
     copy.CopyFrom(message)

@@ -5,15 +5,12 @@ from __future__ import annotations
 import stat
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from mesos_py.config import textfiles
 from mesos_py.errors import HostNotReady, InvalidValue
 
-T = TypeVar("T")
 
-
-class Reloadable(Generic[T]):
+class Reloadable[T]:
     """The result of `load`. The first load raises InvalidValue; a failed reload is only logged."""
 
     def __init__(self, name: str, files: Iterable[Path | None], load: Callable[[], T]) -> None:
@@ -63,7 +60,7 @@ def _stamp(path: Path) -> tuple[int, ...] | None:
     return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
 
-def json_setting(name: str, given: str, parse: Callable[[str, str], T]) -> Reloadable[T]:
+def json_setting[T](name: str, given: str, parse: Callable[[str, str], T]) -> Reloadable[T]:
     """Load a Mesos-style setting, which is either inline JSON or the path of a JSON file.
 
     `parse` receives the text and a description of its source.

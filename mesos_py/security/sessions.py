@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from mesos_py.errors import Forbidden, Refused, Unauthenticated
 from mesos_py.security.caller import ANONYMOUS, Caller, Login
 
-Disconnect: TypeAlias = Callable[[Refused], object]
+type Disconnect = Callable[[Refused], object]
 # A callback that raises Forbidden if the stream is no longer allowed.
-Authorize: TypeAlias = Callable[[], object]
+type Authorize = Callable[[], object]
 
 
 class Sessions:

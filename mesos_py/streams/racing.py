@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-async def first_of(*coroutines: Coroutine[Any, Any, T]) -> T:
+async def first_of[T](*coroutines: Coroutine[Any, Any, T]) -> T:
     """Return or raise the outcome of the coroutine that ends first, and cancel the others."""
     tasks = [asyncio.create_task(each) for each in coroutines]
     try:

@@ -55,7 +55,7 @@ class _Routes(Connector):
                 return await self._direct(req, DIRECT_S)
         try:
             return await self._relayed(req, self._detour)
-        except (Forbidden, Unauthenticated):
+        except Forbidden, Unauthenticated:
             raise
         except MesosPyError as relayed:
             if relay.is_needed:

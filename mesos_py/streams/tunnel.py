@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 import socket
 import struct
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import aiohttp
 
 if TYPE_CHECKING:
     from aiohttp import web
 
-WebSocket: TypeAlias = "web.WebSocketResponse | aiohttp.ClientWebSocketResponse"
+type WebSocket = "web.WebSocketResponse | aiohttp.ClientWebSocketResponse"
 
 READ_BYTES: Final = 120 * 1024
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)

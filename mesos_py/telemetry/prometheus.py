@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from aiohttp import web
 
@@ -18,7 +18,7 @@ from mesos_py.telemetry.metrics import CONTENT_TYPE
 log = logs.get("metrics")
 
 PATH: Final = "/metrics"
-Render: TypeAlias = Callable[[], Awaitable[bytes]]
+type Render = Callable[[], Awaitable[bytes]]
 
 
 def mount(app: web.Application, render: Render) -> None:

@@ -6,7 +6,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import grpc.aio
 
@@ -20,10 +20,6 @@ class _HasType(Protocol):
     def type(self) -> int: ...
 
 
-Call = TypeVar("Call", bound=_HasType)
-Event = TypeVar("Event")
-
-
 class Stream:
     """A client's stream and its opening call. Use it only on the server's event loop."""
 
@@ -34,7 +30,7 @@ class Stream:
         self.queue: asyncio.Queue[Any] = asyncio.Queue()
 
 
-class FakeServer(ABC, Generic[Call, Event]):
+class FakeServer[Call: _HasType, Event](ABC):
     """Base class of scriptable fakes that record calls and send events.
 
     Unless noted, public methods are for the test's thread and block until they take effect.

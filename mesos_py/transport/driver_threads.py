@@ -14,12 +14,11 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from queue import Empty, SimpleQueue
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from mesos_py.telemetry import logs
 
 log = logs.get("driver")
-Item = TypeVar("Item")
 
 # Reading pauses when this many events are waiting for callbacks.
 MAX_WAITING: Final = 50_000
@@ -43,7 +42,7 @@ def ignore_foreign_completions(loop: asyncio.AbstractEventLoop, context: dict[st
     loop.default_exception_handler(context)
 
 
-class CallbackDriver(ABC, Generic[Item]):
+class CallbackDriver[Item](ABC):
     """Base class that manages a driver's connection thread and callback thread."""
 
     def __init__(self, name: str) -> None:

@@ -9,12 +9,8 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from mesos_py.errors import MesosPyError, Unavailable
-
-Calls = TypeVar("Calls")
-Events = TypeVar("Events")
 
 # A check that runs this late means that this process was paused. The peer's messages may still be
 # unread, so the timeout restarts.
@@ -23,7 +19,7 @@ LATE_S = 1.0
 LOOKS = 4
 
 
-class Conversation(ABC, Generic[Calls, Events]):
+class Conversation[Calls, Events](ABC):
     """One client stream, from its opening message until it closes.
 
     Use it only on the event loop's thread.

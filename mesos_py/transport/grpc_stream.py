@@ -93,7 +93,7 @@ class RpcConversation(Conversation[Calls, Events]):
                 if self._finishing:
                     await call.done_writing()
                     return
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError, asyncio.CancelledError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError, asyncio.CancelledError:
             return  # the reader reports the cause
         except Exception as error:
             write_error = InternalError(f"cannot write to {self._peer}: {error!r}")

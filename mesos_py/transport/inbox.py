@@ -5,15 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from typing import Final, Generic, TypeVar
-
-Item = TypeVar("Item")
+from typing import Final
 
 # Reading from the peer pauses when this many events are queued.
 MAX_WAITING: Final = 50_000
 
 
-class Inbox(Generic[Item]):
+class Inbox[Item]:
     """A single-consumer queue of event batches with backpressure. Not thread-safe."""
 
     def __init__(self) -> None:

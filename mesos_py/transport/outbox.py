@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from typing import Generic, TypeVar
 
 from mesos_py import errors
 
-T = TypeVar("T")
 
-
-class Outbox(Generic[T]):
+class Outbox[T]:
     """A bounded send queue that disconnects a slow peer instead of blocking the producer.
 
     On overflow, the queue is discarded, `overflow` holds the reason, and `batches` raises

@@ -10,7 +10,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn, cast
 
 import grpc
 import grpc.aio
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from mesos_py.security.identity import Identity
     from mesos_py.security.tls.server import ServerTls
 
-M = TypeVar("M")
 Options = list[tuple[str, Any]]
 
 # --- versions ---------------------------------------------------------------
@@ -169,7 +168,7 @@ def open_blocking_channel(target: Address, identity: Identity) -> grpc.Channel:
     return grpc.secure_channel(str(target), tls.channel_credentials(), channel_options())
 
 
-def _without_tls(new_channel: Callable[..., M], target: Address | str, loopback_only: bool) -> M:
+def _without_tls[M](new_channel: Callable[..., M], target: Address | str, loopback_only: bool) -> M:
     check: Callable[[], None] | None = None
     if own_account.checks_listeners() and not str(target).startswith("unix:"):
         address = parse_address(target) if isinstance(target, str) else target
@@ -328,7 +327,7 @@ def from_rpc_error(error: grpc.aio.AioRpcError, peer: str | Address) -> errors.M
     return _error_from_code(code, details, str(peer))
 
 
-def messages(call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address) -> AsyncIterator[M]:
+def messages[M](call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address) -> AsyncIterator[M]:
     """Iterate over the messages of `call`, raising MesosPyError if the stream fails.
 
     Call this before the first write, so that a failed write cannot hide the peer's status.
@@ -336,7 +335,7 @@ def messages(call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address) -> As
     return _messages(call, peer, PeerStatus(call))
 
 
-async def _messages(
+async def _messages[M](
     call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address, peer_status: PeerStatus
 ) -> AsyncIterator[M]:
     try:
@@ -392,7 +391,7 @@ class PeerStatus:
             )
 
 
-def _result_now(coroutine: Coroutine[Any, Any, M]) -> M:
+def _result_now[M](coroutine: Coroutine[Any, Any, M]) -> M:
     """Get the result of a ready coroutine without yielding, before the status can change."""
     try:
         coroutine.send(None)
@@ -402,7 +401,7 @@ def _result_now(coroutine: Coroutine[Any, Any, M]) -> M:
     raise RuntimeError("the status of a finished call is unavailable")
 
 
-async def write(call: grpc.aio.StreamStreamCall[M, Any], message: M) -> bool:
+async def write[M](call: grpc.aio.StreamStreamCall[M, Any], message: M) -> bool:
     """Write to a stream, respecting flow control.
 
     Returns False if the call has ended; `messages` reports the cause.
@@ -410,7 +409,7 @@ async def write(call: grpc.aio.StreamStreamCall[M, Any], message: M) -> bool:
     try:
         await call.write(message)
     # grpc.aio raises either of the last two for a call that has already ended.
-    except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
+    except grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError:
         return False
     return True
 
@@ -482,7 +481,7 @@ def _truncate(text: str, limit: int) -> str:
 def _leader(value: str | bytes) -> str | None:
     try:
         return str(parse_address(value if isinstance(value, str) else value.decode(), "leader"))
-    except (errors.InvalidValue, UnicodeDecodeError):
+    except errors.InvalidValue, UnicodeDecodeError:
         return None
 
 

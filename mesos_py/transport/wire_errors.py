@@ -32,7 +32,7 @@ def decode_error(encoded: bytes, details: str) -> errors.MesosPyError | None:
         if names:
             return cls(*(parts[name] for name in names))
         return cls(details)
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         return None
 
 

@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path, PurePosixPath
-from typing import IO, Final, TypeAlias
+from typing import IO, Final
 
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
@@ -36,7 +36,7 @@ _MIN_CHUNK_BYTES: Final = 32 * 1024
 _QUICK_S: Final = 1.0
 
 # A callback that takes the step ("packing" or "sending"), the bytes done and the total bytes.
-Progress: TypeAlias = Callable[[str, int, int], None]
+type Progress = Callable[[str, int, int], None]
 
 
 class Upload:

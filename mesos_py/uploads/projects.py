@@ -160,7 +160,7 @@ def _for_one_entry(line: str) -> str:
 def _lines(path: Path) -> list[str]:
     try:
         text = path.read_text("utf-8-sig", "surrogateescape")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     except OSError as error:
         raise InvalidValue(FIELD, str(path), f"cannot be read: {error.strerror}") from None

@@ -90,7 +90,7 @@ def _python_names(owner: str) -> set[str] | None:
     """Return the attributes of a module or class, or None if it does not exist."""
     try:
         value = pkgutil.resolve_name(owner)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return None
     # Packages load their exports lazily, and a dataclass field may be only an annotation.
     names = {name for name in getattr(value, "__all__", ()) if hasattr(value, name)}

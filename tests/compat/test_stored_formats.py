@@ -9,6 +9,7 @@ import hashlib
 import io
 import json
 import os
+import pickle
 import re
 import subprocess
 import sys
@@ -283,6 +284,12 @@ def test_mapreduce_function_pickled_by_value_in_an_earlier_release_runs(fixtures
         pytest.skip("the fixture contains bytecode of another Python version")
     assert list(functions.unpacked(path.read_bytes())("word")) == [("word", 1)]
     assert capsys.readouterr().err == "reporter:status:mapping\nreporter:counter:demo,words,1\n"
+
+
+def test_mapreduce_function_pickled_by_an_older_python_is_refused_and_not_run(fixtures):
+    data = (fixtures / "mapreduce/mapper.cpython-311.pickle").read_bytes()
+    with pytest.raises(pickle.UnpicklingError, match="another version of Python"):
+        functions.unpacked(data)
 
 
 def test_mapreduce_block_location_manifest_from_an_earlier_release_is_readable(fixtures):

@@ -21,7 +21,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import psutil
 
@@ -33,8 +33,6 @@ from tests.kit import transports
 from tests.kit.forkserver import run_command, start_daemon
 from tests.kit.local import LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import MAX_TIMEOUTS, until
-
-T = TypeVar("T")
 
 LOOPBACK: Final = "127.0.0.1"
 # Enough resources for most tests, with ports that are normally unused.

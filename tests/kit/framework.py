@@ -6,7 +6,7 @@ import itertools
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 from mesos_py import Scheduler, SchedulerDriver
 from mesos_py.builders.tasks import Command, command_task
@@ -28,7 +28,7 @@ from mesos_py.v1.types_pb2 import (
 from tests.kit.recorder import TIMEOUT_S, Recorder
 from tests.kit.transports import seen_by_frameworks
 
-State: TypeAlias = TaskState.ValueType
+type State = TaskState.ValueType
 
 # A short backoff, to find a restarted master quickly.
 TIMEOUTS: Final = LinkTimeouts(connect_s=5.0, backoff_first_s=0.05, backoff_cap_s=0.3)

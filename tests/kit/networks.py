@@ -15,14 +15,13 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final, TypeVar
 
 from pyroute2 import IPRoute
 
 from agent.isolation.network import namespaces
 
 T = TypeVar("T")
-P = ParamSpec("P")
 
 ADDRESS: Final = "192.0.2.1"
 NEIGHBOUR: Final = "192.0.2.2"
@@ -46,7 +45,7 @@ class Machine:
         return namespaces.inside(self.neighbour, work)
 
 
-def in_own_thread(work: Callable[P, T]) -> Callable[P, T]:
+def in_own_thread[**P, T](work: Callable[P, T]) -> Callable[P, T]:
     """Run the function in a thread, because pyroute2's event loop conflicts with the test's."""
 
     @functools.wraps(work)

@@ -87,7 +87,7 @@ class Proxy:
         for end in pair:
             try:
                 self._selector.unregister(end)
-            except (KeyError, ValueError):
+            except KeyError, ValueError:
                 pass  # already unregistered
             end.close()
 

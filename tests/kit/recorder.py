@@ -5,9 +5,8 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final, TypeVar
 
-T = TypeVar("T")
 R = TypeVar("R")
 
 # Generous, for busy machines. Only a failing test waits this long.
@@ -15,7 +14,7 @@ TIMEOUT_S: Final = 60.0
 _SHOWN: Final = 5
 
 
-class Recorder(Generic[T]):
+class Recorder[T]:
     """An append-only list that supports waiting for a condition."""
 
     def __init__(self) -> None:

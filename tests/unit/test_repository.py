@@ -68,7 +68,7 @@ def _files() -> list[str]:
     try:
         done = subprocess.run(command, cwd=ROOT, capture_output=True, check=True, text=True)
         names = done.stdout.split("\0")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         names = list(_walk())
     return sorted(name for name in names if name and (ROOT / name).is_file())
 

@@ -40,7 +40,7 @@ CHROOT_TESTS: Final = (
     # The image lacks the packages that these need.
     "--ignore=tests/unit/frameworks/flow",
     "--ignore=tests/unit/bench/test_flow_figures.py",
-    # mrjob imports `pipes`, which Python 3.13 removed.
+    # The image has no mrjob.
     "--ignore=tests/unit/frameworks/mapreduce/hadoop/test_log4j.py",
     "--ignore=tests/unit/frameworks/mapreduce/hadoop/test_main.py",
     # These launchers come from conda-forge, not from the image.

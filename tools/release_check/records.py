@@ -41,7 +41,7 @@ class Records:
             return Record(
                 Outcome(fields["outcome"]), float(fields["seconds"]), int(fields["failures"])
             )
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
+        except FileNotFoundError, ValueError, KeyError, TypeError:
             return Record()
 
     def write(self, name: str, record: Record) -> None:

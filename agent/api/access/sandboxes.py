@@ -11,7 +11,7 @@ import os
 import pwd
 import stat
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 from agent.os_level import sandbox
 from mesos_py.errors import NotFound, Unavailable
@@ -24,7 +24,7 @@ MAX_READERS_BYTES: Final = 64 * 1024
 _OPEN_TRIES: Final = 3
 
 # Whether the files of a user may be read. None allows everything without any check.
-MayRead: TypeAlias = Callable[[str], bool] | None
+type MayRead = Callable[[str], bool] | None
 
 
 class _Opened(Protocol):
@@ -32,9 +32,6 @@ class _Opened(Protocol):
     def fd(self) -> int: ...
 
     def close(self) -> None: ...
-
-
-F = TypeVar("F", bound=_Opened)
 
 
 class SandboxDenied(Exception):
@@ -88,7 +85,7 @@ def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
         raise (error if is_visible else denied.unknown or error) from None
 
 
-def open_checked(
+def open_checked[F: _Opened](
     directory: int, user: str, parts: Sequence[str], allowed: MayRead, opener: Callable[[], F]
 ) -> F:
     """Call `opener`, which opens `parts` in the sandbox `directory`, if that is allowed. Blocks.

@@ -167,7 +167,7 @@ class SandboxFiles:
         try:
             location = parse_location(request.rel_url.raw_path)
             user = await asyncio.to_thread(self._user_if, location, is_open)
-        except (MesosPyError, OSError):
+        except MesosPyError, OSError:
             return None
         return None if user is None else await self._answer(request, caller, user.__eq__)
 
@@ -308,7 +308,7 @@ class SandboxFiles:
                 with sandbox.closing(sandbox.open_directory(root, above)) as runs:
                     run = _resolve_run(runs, location)
                     return run, sandbox.open_directory(runs, (run,))
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 raise self._missing(location) from None
 
     def _missing(self, location: Location) -> NotFound:
@@ -331,7 +331,7 @@ def _resolve_run(runs: int, location: Location) -> str:
         return location.run
     try:
         return sandbox.check_part(os.readlink(LATEST, dir_fd=runs))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise FileNotFoundError(errno.ENOENT, "no latest run", LATEST) from None
 
 

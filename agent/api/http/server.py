@@ -129,7 +129,7 @@ class AgentHttp:
     def _previous_port(self) -> int:
         try:
             port = int(self._port_file.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
         return port if 0 < port < 65536 else 0
 

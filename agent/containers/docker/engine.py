@@ -214,7 +214,7 @@ class Engine:
 
     # ---- Streams -------------------------------------------------------------------
 
-    async def events(self, since_s: int) -> AsyncGenerator[tuple[str, str], None]:
+    async def events(self, since_s: int) -> AsyncGenerator[tuple[str, str]]:
         """Yield (Docker id, action) for "die" and "oom" events of mesos-py containers.
 
         The first item is ("", "") and signals that the subscription is active.
@@ -230,7 +230,7 @@ class Engine:
 
     async def logs(
         self, docker_id: str, *, since: str = "0", follow: bool = False, tail: int | None = None
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Stream a container's timestamped log frames, or only the last `tail` entries."""
         query = {"stdout": "1", "stderr": "1", "timestamps": "1", "since": since}
         query["follow"] = "1" if follow else "0"
@@ -273,7 +273,7 @@ class Engine:
             stack.pop_all()
         return reader, writer
 
-    async def start_exec(self, exec_id: str) -> AsyncGenerator[bytes, None]:
+    async def start_exec(self, exec_id: str) -> AsyncGenerator[bytes]:
         """Start an exec and yield its combined stdout and stderr until it exits."""
         body = {"Detach": False, "Tty": False}
         rest = b""
@@ -287,7 +287,7 @@ class Engine:
                     yield rest[FRAME_HEADER:end]
                     rest = rest[end:]
 
-    async def pull(self, image: str) -> AsyncGenerator[Mapping[str, Any], None]:
+    async def pull(self, image: str) -> AsyncGenerator[Mapping[str, Any]]:
         """Pull an image, yielding Docker's progress messages. Raise `EngineRejected` on failure."""
         repository, tag = parse_repository_tag(image)
         headers = await self._in_thread(lambda: _credentials(self._settings, repository))
@@ -432,7 +432,7 @@ def _credentials(settings: DockerSettings, repository: str) -> dict[str, str]:
     return {"X-Registry-Auth": docker_auth.encode_header(found).decode("ascii")}
 
 
-async def _lines(response: aiohttp.ClientResponse) -> AsyncGenerator[dict[str, Any], None]:
+async def _lines(response: aiohttp.ClientResponse) -> AsyncGenerator[dict[str, Any]]:
     """Decode a response of newline-delimited JSON objects."""
     rest = b""
     async for chunk in response.content.iter_any():
@@ -457,5 +457,5 @@ def _object(line: bytes) -> dict[str, Any]:
 def _message(text: str) -> str:
     try:
         return str(json.loads(text)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return text

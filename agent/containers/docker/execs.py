@@ -46,7 +46,7 @@ class ExecRunner:
             async with contextlib.aclosing(self._engine.start_exec(exec_id)) as chunks:
                 async for chunk in chunks:
                     output = (output + chunk)[-_MAX_OUTPUT:]
-        except (asyncio.CancelledError, EngineUnreachable):
+        except asyncio.CancelledError, EngineUnreachable:
             # The command must not outlive its probe.
             await asyncio.shield(asyncio.ensure_future(self._kill(docker_id, exec_id)))
             raise

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from agent.checks.failure_messages import describe_exit
 from agent.checks.prober import ProbeEvents, cancel_and_wait
@@ -18,9 +18,7 @@ if TYPE_CHECKING:
     from agent.containers.docker.execs import ExecResult
 
 # Container, argv, environment; see DockerLauncher.run_in.
-RunIn: TypeAlias = Callable[
-    [str, list[str], Mapping[str, str]], Coroutine[Any, Any, "ExecResult | None"]
-]
+type RunIn = Callable[[str, list[str], Mapping[str, str]], Coroutine[Any, Any, "ExecResult | None"]]
 
 
 class DockerProbes:

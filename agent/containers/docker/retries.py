@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from agent.containers.docker.engine import Engine, EngineError, EngineRejected, EngineUnreachable
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.telemetry import logs
 
-T = TypeVar("T")
 log = logs.get("agent.docker")
 
 # Initial and maximum retry delay.
@@ -42,7 +41,7 @@ class Attempts:
         self._pause_s = next_delay_s(self._pause_s, self._max_delay_s, first_s=RETRY_S)
 
 
-async def retry_forever(call: Callable[[], Awaitable[T]]) -> T:
+async def retry_forever[T](call: Callable[[], Awaitable[T]]) -> T:
     """Retry a dockerd call until it succeeds, and return its result."""
     async for _ in Attempts():
         try:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from agent.containers import conventions
 from agent.containers.docker import translate
@@ -35,7 +35,6 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.docker")
 
-T = TypeVar("T")
 
 # How long to wait for a start request that timed out but may still be in progress.
 START_CONFIRM_TIMEOUT_S: Final = 60.0
@@ -206,7 +205,7 @@ def _make_source(root: int, parts: tuple[str, ...], user: User) -> None:
         os.close(sandbox.make_directory(root, parts, user.uid, user.gid))
 
 
-async def unless_killed(container: Container, work: Coroutine[Any, Any, T]) -> T:
+async def unless_killed[T](container: Container, work: Coroutine[Any, Any, T]) -> T:
     """Await `work`. If the container is killed first, cancel it and raise NotStarted."""
     task = asyncio.ensure_future(work)
     killed = asyncio.ensure_future(container.kill_requested.wait())

@@ -75,7 +75,7 @@ class Bundle:
         """Return the digest of the image, or "" if the bundle was never completed."""
         try:
             annotations = self.read_config()["annotations"]
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return ""
         if (version := annotations.get(_FORMAT_KEY)) != FORMAT:
             reason = f"has format {version}, and this release reads format {FORMAT}"
@@ -93,7 +93,7 @@ class Bundle:
     def _annotation(self, key: str) -> str:
         try:
             return str(self.read_config()["annotations"].get(key, ""))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""
 
     def run_command(self) -> list[str]:

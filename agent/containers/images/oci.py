@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import resource
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from agent.containers import conventions
 from agent.containers.images.store.core.manifests import ImageConfig
@@ -23,7 +23,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.images import DEFAULT_WORKDIR, normalize_path
 from mesos_py.v1 import types_pb2 as pb
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 INIT: Final = "/dev/init"
 ROOTFS: Final = "rootfs"

@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from agent.containers import conventions
 from agent.containers.images import mounts, oci
@@ -50,7 +50,7 @@ from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.images")
 
-Prepared: TypeAlias = tuple[User, Preparation]
+type Prepared = tuple[User, Preparation]
 
 INIT_PROGRAM: Final = "tini-static"
 # Bounds of the delay between checks that runc has started a container.

@@ -48,7 +48,7 @@ def nodes_of(target: str, bind: Bind, denied: Collection[DeviceNumber]) -> list[
 def _node(target: str, path: Path) -> Node | None:
     try:
         found = path.lstat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     if not stat.S_ISCHR(found.st_mode):
         return None

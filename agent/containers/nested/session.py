@@ -171,7 +171,7 @@ class Session:
 
     # ---- Output --------------------------------------------------------------------
 
-    async def pieces(self) -> AsyncGenerator[tuple[Kind, bytes], None]:
+    async def pieces(self) -> AsyncGenerator[tuple[Kind, bytes]]:
         """Yield output chunks until the process exits, passing each to the listeners first.
 
         Only one reader may iterate at a time.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import Attached, read_results
@@ -90,7 +90,7 @@ class ExitedUnobserved:
     pass
 
 
-Outcome: TypeAlias = Alive | Reported | Failed | ExitedUnobserved
+type Outcome = Alive | Reported | Failed | ExitedUnobserved
 
 
 def determine_outcomes(

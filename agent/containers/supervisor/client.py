@@ -91,7 +91,7 @@ class Supervisors:
         """Return a supervisor's latest report, which is empty if there is none."""
         try:
             report: Report = json.loads((self._root / container_id / protocol.REPORT).read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
         return report
 

@@ -112,7 +112,7 @@ class Supervisor:
             for each in (*self._plan["setup"], *self._plan["sidecars"], self._plan["main"]):
                 paths = each["request"]["namespaces"]
                 paths[:] = [f"/proc/self/fd/{os.open(path, os.O_RDONLY)}" for path in paths]
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             self._report.update({"was_interrupted": True, "status": signal.SIGTERM})
             return False
         return True

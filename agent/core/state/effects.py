@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from agent.core.state.device_edits import NO_EDITS, Edits
 from agent.core.state.volume_mounts import VolumeMount, without_volumes
@@ -16,8 +15,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-TaskKey: TypeAlias = tuple[str, str]  # framework id, task id
-ExecutorKey: TypeAlias = tuple[str, str]  # framework id, executor id
+type TaskKey = tuple[str, str]  # framework id, task id
+type ExecutorKey = tuple[str, str]  # framework id, executor id
 
 
 @dataclass(slots=True)
@@ -241,7 +240,7 @@ class Stop:
     requested: bool
 
 
-Effect: TypeAlias = (
+type Effect = (
     SendMaster
     | SendExecutor
     | LinkVolumes

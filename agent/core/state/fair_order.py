@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
 
 
-class FairOrder(Generic[K]):
+class FairOrder[K]:
     """An eviction order that picks the oldest key of the user with the highest total weight."""
 
     def __init__(self) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Iterable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import Cause, Executor, Task, fill_usage
@@ -36,7 +36,7 @@ DURABLE_KINDS = (Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES)
 
 
 # The ids that identify a record. They never contain a slash.
-RecordKey: TypeAlias = tuple[str, ...]
+type RecordKey = tuple[str, ...]
 AGENT_KEY: RecordKey = ("agent",)
 RESERVED_KEY: RecordKey = ("reserved",)
 VOLUMES_KEY: RecordKey = ("volumes",)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from agent.core.state.check_state import Check, fill
 from agent.core.state.effects import ExecutorKey, TaskKey
@@ -29,9 +29,9 @@ TASKS: Final = "tasks"
 # Subdirectory of a sandbox that holds the sandboxes of nested containers.
 CONTAINERS: Final = "containers"
 
-State: TypeAlias = pb.TaskState.ValueType
-Reason: TypeAlias = pb.TaskStatus.Reason.ValueType
-Source: TypeAlias = pb.TaskStatus.Source.ValueType
+type State = pb.TaskState.ValueType
+type Reason = pb.TaskStatus.Reason.ValueType
+type Source = pb.TaskStatus.Source.ValueType
 
 
 class Progress(NamedTuple):

@@ -50,7 +50,7 @@ class UsageSeries:
             mem_mb = max(mem_mb, self._mem_mb.pop())
         elif len(self._ends_s) == MAX_POINTS:
             del self._ends_s[::2], self._cpu_s[::2]
-            self._mem_mb = array("f", map(max, self._mem_mb[::2], self._mem_mb[1::2]))
+            self._mem_mb = array("f", map(max, self._mem_mb[::2], self._mem_mb[1::2], strict=False))
             self._samples_per_point *= 2
             points, self._gpus = self._gpus, {}
             for n, values in points.items():

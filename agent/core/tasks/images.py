@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from agent.core.resources import sandbox_paths
 from agent.core.resources.sandbox_paths import NamedVolume, SecretFile
@@ -38,7 +38,7 @@ class SandboxPath:
     parts: tuple[str, ...]
 
 
-Source: TypeAlias = HostPath | SandboxPath | NamedVolume | SecretFile
+type Source = HostPath | SandboxPath | NamedVolume | SecretFile
 
 
 @dataclass(frozen=True)

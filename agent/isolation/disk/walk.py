@@ -87,7 +87,7 @@ class _Walk:
             raise Stopped
         try:
             fd = os.open(parent.names.pop(), _DIRECTORY, dir_fd=parent.fd)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return  # deleted or replaced
         except OSError:
             self._skipped += 1

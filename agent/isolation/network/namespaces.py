@@ -13,9 +13,7 @@ import ctypes
 import os
 import threading
 from collections.abc import Callable
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 _CLONE_NEWNET: Final = 0x40000000
 # The calling thread's namespace, which may differ from the process's.
@@ -40,7 +38,7 @@ def own() -> int:
     return os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
 
 
-def inside(namespace: int, work: Callable[[], T]) -> T:
+def inside[T](namespace: int, work: Callable[[], T]) -> T:
     """Call `work` inside a namespace and return its result. Raise OSError if setns fails."""
 
     def enter() -> T:
@@ -56,7 +54,7 @@ def path_of(namespace: int) -> str:
     return f"/proc/{os.getpid()}/fd/{namespace}"
 
 
-def in_thread(work: Callable[[], T]) -> T:
+def in_thread[T](work: Callable[[], T]) -> T:
     """Call `work` in a new thread, wait for it, and return its result or raise its exception."""
     results: list[T] = []
     errors: list[BaseException] = []

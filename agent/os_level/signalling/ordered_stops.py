@@ -23,7 +23,7 @@ import math
 import signal
 import time
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from agent.os_level.relay import LINGER_SIGNAL
 from agent.os_level.signalling import shapes, traps
@@ -59,7 +59,7 @@ _ROUTINE_SIGNALS: Final = {signal.SIGALRM, signal.SIGCHLD, signal.SIGIO, signal.
 _MAX_NAMED: Final = 5
 
 # A process's identity: its pid and start time. The parent pid is left out, because it can change.
-_Key: TypeAlias = tuple[int, int]
+type _Key = tuple[int, int]
 
 
 def _key(process: Process) -> _Key:

@@ -50,7 +50,7 @@ def awaits(process: Process, number: int) -> bool:
         address = int(read(process, "syscall").split()[1], 16)
         with open(f"/proc/{process.pid}/mem", "rb", buffering=0) as memory:  # noqa: PTH123
             mask = int.from_bytes(os.pread(memory.fileno(), 8, address), sys.byteorder)
-    except (OSError, IndexError, OverflowError):
+    except OSError, IndexError, OverflowError:
         return True  # Without root, the kernel may deny these reads.
     return bool(mask >> (number - 1) & 1)
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from bench.flow.workload import SLOTS
 
 # Takes the number of tasks on each machine. Returns a machine, or None if all are full.
-Rule: TypeAlias = Callable[[Sequence[int], random.Random], int | None]
+type Rule = Callable[[Sequence[int], random.Random], int | None]
 
 
 def pick_random(tasks: Sequence[int], rng: random.Random) -> int | None:

@@ -6,7 +6,7 @@ import math
 import statistics
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from matplotlib import pyplot as plt
 from matplotlib.axes import Axes
@@ -15,7 +15,7 @@ from matplotlib.ticker import FuncFormatter, NullFormatter
 from bench.flow.figures.criteria import PUBLISHED_IDEAL_S, half_full, p99_gains
 from bench.stats import percentile
 
-Details: TypeAlias = dict[str, Any]
+type Details = dict[str, Any]
 RED: Final = "tab:red"
 GREY: Final = "0.45"
 COLORS: Final = ("tab:blue", "tab:orange", "tab:green", "tab:purple")

@@ -5,6 +5,8 @@ Processes parse the input, because NumPy's text reader holds the GIL.
 
 from __future__ import annotations
 
+from functools import reduce
+from operator import add
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +28,7 @@ def main() -> None:
     for _ in range(args.iterations):
         parts = [untyped.delayed(gradient.partial_gradient)(block, weights) for block in blocks]
         parts = untyped.compute(*parts, scheduler="threads", num_workers=args.width)
-        weights = gradient.step(weights, sum(parts))
+        weights = gradient.step(weights, reduce(add, parts))
         watch.lap()
     harness.write(args.out, laps_s=watch.laps_s, weights=weights.tolist())
 

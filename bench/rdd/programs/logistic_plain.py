@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import multiprocessing
 from collections.abc import Sequence
+from functools import reduce
 from multiprocessing.connection import Connection
+from operator import add
 from pathlib import Path
 
 from bench.rdd.programs import gradient, harness
@@ -19,7 +21,7 @@ def main() -> None:
     for _ in range(args.iterations):
         for _, pipe in workers:
             pipe.send(weights)
-        weights = gradient.step(weights, sum(pipe.recv() for _, pipe in workers))
+        weights = gradient.step(weights, reduce(add, (pipe.recv() for _, pipe in workers)))
         watch.lap()
     for process, pipe in workers:
         pipe.send(None)

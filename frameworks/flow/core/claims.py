@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import TypeAlias
 
 from frameworks.flow.core.jobs import JobSpec
 from mesos_py.builders.containers import docker_container, fit
@@ -19,7 +18,7 @@ from mesos_py.v1.cell_pb2 import Claim, Commit
 from mesos_py.v1.types_pb2 import Environment, TaskInfo
 
 # The instance, attempt, task ID and agent ID of a launch.
-Launch: TypeAlias = tuple[int, int, str, str]
+type Launch = tuple[int, int, str, str]
 
 
 def template_of(job: JobSpec) -> bytes:

@@ -82,7 +82,7 @@ class Machines:
             self.numbering += 1
         agents, before = list(view), self.present
         if (ids := list(view.agents)) == self._ids:
-            changed = list(compress(range(len(agents)), map(is_not, agents, before)))
+            changed = list(compress(range(len(agents)), map(is_not, agents, before, strict=False)))
             self._read_changes(
                 [before[each] for each in changed], [agents[each] for each in changed]
             )
@@ -134,7 +134,12 @@ class Machines:
     def _read_changes(self, before: list[CellAgent], agents: list[CellAgent]) -> None:
         """Apply changes, most of which affect only the free resources."""
         self._read(
-            list(compress(agents, map(ne, map(_description, before), map(_description, agents))))
+            list(
+                compress(
+                    agents,
+                    map(ne, map(_description, before), map(_description, agents), strict=False),
+                )
+            )
         )
         if agents:
             nodes = [self.node_of[agent.id] for agent in agents]

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -145,7 +145,7 @@ class Solution:
 
 
 # Solves a network. The key identifies a series of similar networks.
-Solve: TypeAlias = Callable[[Network, object], Solution]
+type Solve = Callable[[Network, object], Solution]
 
 
 def _joined(*parts: Arcs) -> Arcs:

@@ -36,7 +36,7 @@ def main() -> None:
         try:
             while True:
                 parent.send(solve(parent.recv()))
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             return
 
 

@@ -133,7 +133,7 @@ def queue(
                 job["uris"] = [*job.get("uris", ()), *uris]
             try:
                 change = post(dry_run=False)
-            except (Unavailable, KeyboardInterrupt):
+            except Unavailable, KeyboardInterrupt:
                 check = f"check with `mesos-py job status {name}`"
                 _say(f"the job may have been stored; {check}", program)
                 raise

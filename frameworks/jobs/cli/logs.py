@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from operator import attrgetter
 from tempfile import SpooledTemporaryFile
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from frameworks.jobs.cli import display, waiting
 from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, LogTask, TaskFinder, current
@@ -41,7 +41,7 @@ MIN_BULK: Final = 20
 _BULK_LOGS: Final = 400
 _SPOOL_BYTES: Final = 256 * 1024
 
-_Sink: TypeAlias = Callable[[bytes], object]
+type _Sink = Callable[[bytes], object]
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from frameworks.jobs.cli import display
 from frameworks.jobs.cli.explaining import Explainer
@@ -35,7 +35,7 @@ class Progress(NamedTuple):
 
 
 # A function that derives the progress of a change from the job's status.
-Goal: TypeAlias = Callable[[Json], Progress]
+type Goal = Callable[[Json], Progress]
 
 
 def goal_of(change: Json) -> Goal:
@@ -123,7 +123,7 @@ def poll(client: Connection, name: str, *, limit: int = 0) -> Iterator[Json | No
             job = client.request("GET", job_path(name), {"limit": str(limit)})
         except NotFound:
             return
-        except (Unavailable, NotLeader):
+        except Unavailable, NotLeader:
             if time.monotonic() - answered_s > MASTER_TIMEOUT_S:
                 raise
             yield None

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import fields
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-T = TypeVar("T", bound="DataclassInstance")
 
-
-def build(kind: type[T], row: Mapping[str, Any]) -> T:
+def build[T: "DataclassInstance"](kind: type[T], row: Mapping[str, Any]) -> T:
     """Build a dataclass from `row`. Ignore unknown keys, which a newer master may send."""
     try:
         return kind(**row)

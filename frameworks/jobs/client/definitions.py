@@ -9,13 +9,13 @@ import base64
 import contextlib
 import os
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from frameworks.jobs.client.connection import Connection
 from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
 
-JobSource: TypeAlias = Mapping[str, Any] | str | os.PathLike[str]
+type JobSource = Mapping[str, Any] | str | os.PathLike[str]
 
 
 class Request(NamedTuple):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from frameworks.jobs.protocol import field_of
 
-State: TypeAlias = Literal["pending", "running", "stopping", "succeeded", "failed", "cancelled"]
+type State = Literal["pending", "running", "stopping", "succeeded", "failed", "cancelled"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from functools import cached_property
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from frameworks.jobs.client.decoding import build
 from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
@@ -29,7 +29,7 @@ from mesos_py.errors import (
 from mesos_py.model.job_calls import AFTER, LONG_POLL_S, MAX_BATCH, error_of
 
 # A selection of indices: one index, an iterable, text such as "2-5,9", or None for all.
-Indices: TypeAlias = Iterable[int] | int | str | None
+type Indices = Iterable[int] | int | str | None
 
 _MAX_NUMBER: Final = 10**12 - 1
 # Keeps a query below the master's 4 KB limit, with space left for a name filter.

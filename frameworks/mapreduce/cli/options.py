@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -18,8 +18,6 @@ from mesos_py.base.master_address import DEFAULT_MASTER, MASTER_VARIABLE
 from mesos_py.cli.options import expand_file_uri
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import default_role
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 tracker_option: Final = click.option(
     "--tracker",
@@ -38,7 +36,7 @@ state_option: Final = click.option(
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
-def target_options(function: F) -> F:
+def target_options[F: Callable[..., Any]](function: F) -> F:
     """Add --local, --master, --tracker, --state and --role to a command."""
     decorators = (
         click.option(

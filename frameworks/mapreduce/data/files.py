@@ -242,7 +242,7 @@ def entry(fs: FileSystem, path: str) -> Entry | None:
         if is_local(fs):
             return _of_stat(path, Path(path).stat())
         return _of_info(fs.info(path))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from frameworks.mapreduce.model.messages import FromWorker, ToWorker
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, check_format
-
-T = TypeVar("T", bound=msgspec.Struct)
-
 
 # Version of the journal, state files and messages. Field names and tags are part of the format.
 FORMAT: Final = 1
@@ -40,7 +37,7 @@ def check_version(data: bytes, source: str) -> None:
     check_format(source, version, FORMAT)
 
 
-def decode(kind: type[T], data: bytes, what: str) -> T:
+def decode[T: msgspec.Struct](kind: type[T], data: bytes, what: str) -> T:
     """Decode a record of type `kind`. Raises InvalidValue naming `what` and the bad field."""
     found: T = _decode(kind, data, what)
     return found

@@ -9,7 +9,7 @@ import socket
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from aiohttp import web
@@ -41,7 +41,6 @@ from mesos_py.version import VERSION
 
 log = logs.get("mapreduce.service")
 
-T = TypeVar("T")
 Response = Awaitable[web.StreamResponse]
 Handler = Callable[[web.Request], Response]
 
@@ -227,7 +226,7 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return _json(error_of(MesosPyError(f"{request.path}: {broken}")), 500)
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     return await asyncio.to_thread(work)
 
 

@@ -257,7 +257,7 @@ class Tracker:
             splits = plan(spec)
             output.prepare(again, self.store.directory.url, self._is_abandoned)
             self._call(lambda term: term.submit(spec, splits))
-        except (InvalidValue, NotFound, Conflict):
+        except InvalidValue, NotFound, Conflict:
             self._withdraw(spec, output)
             raise
         except OSError as error:

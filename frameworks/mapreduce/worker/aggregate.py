@@ -49,7 +49,7 @@ def _long_sum(values: Iterable[bytes]) -> bytes:
 
 
 def _total(numbers: Iterable[float]) -> float:
-    # sum() rounds differently from Java since Python 3.12.
+    # sum() rounds differently from Java.
     total = 0.0
     for number in numbers:
         total += number

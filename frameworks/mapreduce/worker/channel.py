@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 import threading
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -41,11 +40,10 @@ class Ended(msgspec.Struct, frozen=True, tag="Ended"):
 FromAttempt = ProgressUpdate | GetMapOutputs | FetchFailed | Ended
 ToAttempt = MapOutputs
 
-T = TypeVar("T")
 _CHUNK = 1 << 16
 
 
-class Channel(Generic[T]):
+class Channel[T]:
     """One end of a channel, which receives messages of type T."""
 
     def __init__(self, link: socket.socket, kind: object) -> None:

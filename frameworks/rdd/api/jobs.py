@@ -59,7 +59,7 @@ class JobResults(Iterator[tuple[int, U]]):
         if self._results is not None:
             self._results.close()
 
-    def _all(self) -> Generator[tuple[int, U], None, None]:
+    def _all(self) -> Generator[tuple[int, U]]:
         if self._results is not None:
             try:
                 for result in self._results:

@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
 
 from frameworks.rdd.api import approximate, output_commit
 from frameworks.rdd.api.approximate import BoundedFloat
@@ -62,7 +62,6 @@ from frameworks.rdd.statcounter import StatCounter
 from frameworks.rdd.storage import NONE, StorageLevel
 from mesos_py.errors import Conflict
 
-T = TypeVar("T")
 U = TypeVar("U")
 
 
@@ -80,7 +79,7 @@ class RddContext(JobContext, Protocol):
     def mark(self, node: Node) -> None: ...
 
 
-class RDD(Generic[T]):
+class RDD[T]:
     """An immutable, partitioned collection that is computed when an action needs it.
 
     Create RDDs with a `SparkContext` or by transforming another RDD. Methods have PySpark's names,
@@ -380,14 +379,14 @@ class RDD(Generic[T]):
         with self.ctx.in_group(groupId, description):
             return self.collect()
 
-    def toLocalIterator(self, prefetchPartitions: bool = False) -> Generator[T, None, None]:
+    def toLocalIterator(self, prefetchPartitions: bool = False) -> Generator[T]:
         """Iterate over all elements in the driver, running one job per partition.
 
         The driver holds one partition at a time, or two with `prefetchPartitions`.
         """
         return self._iterate(self._captured(), prefetchPartitions)
 
-    def _iterate(self, node: Node, prefetchPartitions: bool) -> Generator[T, None, None]:
+    def _iterate(self, node: Node, prefetchPartitions: bool) -> Generator[T]:
         pending: deque[JobResults[list[T]]] = deque()
         try:
             for split in range(self.node.partitions):
@@ -1210,7 +1209,7 @@ def _check_depth(depth: int) -> None:
         raise ValueError(f"Depth cannot be smaller than 1 but got {depth}.")
 
 
-def _single_result(pending: JobResults[U]) -> U:
+def _single_result[U](pending: JobResults[U]) -> U:
     """Return the result of a single-partition job."""
     [(_, value)] = pending
     return value

@@ -43,7 +43,7 @@ class Row(tuple[Any, ...]):
     def __getattr__(self, name: str) -> Any:
         try:
             return self[name]
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             raise AttributeError(f"Row has no field {name!r}") from None
 
     def __setattr__(self, name: str, value: object) -> NoReturn:

@@ -84,7 +84,7 @@ def canonical_key(key: Any) -> Any:
         return key if key == key else NAN  # noqa: PLR0124
     try:
         hash(key)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise _unstable(key) from None
     if kind is tuple:
         return key if _PLAIN.issuperset(map(type, key)) else tuple(map(canonical_key, key))
@@ -110,7 +110,7 @@ _SLOTTED_NAN_KEYS: dict[tuple[Any, ...], Any] = {}
 
 def _canonical_container(key: Any, make: Callable[[Any], Any]) -> Any:
     parts = list(map(canonical_key, key))
-    return key if all(map(operator.is_, key, parts)) else make(parts)
+    return key if all(map(operator.is_, key, parts, strict=False)) else make(parts)
 
 
 def _canonical_dataclass(key: Any) -> Any:
@@ -125,7 +125,7 @@ def _canonical_dataclass(key: Any) -> Any:
         values.append(one)
     if all(each == each for each in values):  # noqa: PLR0124
         return result
-    # From Python 3.13, a dataclass with a NaN field equals only itself, even with the same NaN.
+    # A dataclass with a NaN field equals only itself, even with the same NaN.
     instances = _NAN_KEYS if hasattr(result, "__weakref__") else _SLOTTED_NAN_KEYS
     return instances.setdefault((type(key), *values), result)
 
@@ -186,7 +186,7 @@ def _is_generated(kind: type, method: str) -> bool:
 def _hash_number(key: Any) -> int:
     try:
         return hash(key) if key == key else _NAN  # noqa: PLR0124
-    except (ArithmeticError, TypeError):  # a signalling NaN
+    except ArithmeticError, TypeError:  # a signalling NaN
         raise _unstable(key) from None
 
 
@@ -262,7 +262,7 @@ def _unstable(key: Any) -> Unstable:
     kind = f"{type(key).__module__}.{type(key).__qualname__}"
     try:
         hash(key)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         why = "it cannot be hashed; use a tuple or a frozenset"
     else:
         why = (

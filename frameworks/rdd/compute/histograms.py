@@ -43,7 +43,8 @@ def comparable(element: Any) -> bool:
 
 def min_max(split: int, elements: Iterator[Any]) -> list[Any]:
     """Return a partition's [minimum, maximum], or [] if it has no comparable elements."""
-    low = high = None
+    low: Any = None
+    high: Any = None
     for each in filter(comparable, elements):
         if low is None:
             low = high = each

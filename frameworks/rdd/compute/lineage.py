@@ -177,7 +177,8 @@ class Slices(Node):
         return self.slices[split]
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
-        return iter(pickle.loads(env.payload(self)))
+        elements: Iterable[Any] = pickle.loads(env.payload(self))
+        return iter(elements)
 
 
 @dataclass(slots=True, eq=False)

@@ -95,7 +95,7 @@ def expand(given: str, *, skip_directories: bool = False) -> list[File]:
     else:
         try:
             matched = [fs.info(path)]
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             matched = []
     if not matched:
         raise InvalidValue("path", given, "Input path does not exist")

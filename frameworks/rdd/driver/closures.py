@@ -12,7 +12,7 @@ import pickle
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from frameworks.rdd.api.call_site import caller
 from frameworks.rdd.broadcasts import Broadcast
@@ -34,7 +34,6 @@ log = logs.get("rdd.closures")
 # Source text is not sent for the engine's own modules.
 _PACKAGE_DIR: Final = str(Path(__file__).parents[1])
 
-T = TypeVar("T")
 
 # Warn above this size: unlike a broadcast, a closure is resent for every stage.
 LARGE_BYTES: Final = 1 << 20

@@ -151,7 +151,6 @@ def _object_parts(obj: object) -> Iterator[tuple[str, object]]:
     for base in kind.__mro__:
         slots = base.__dict__.get("__slots__", ())
         for name in (slots,) if isinstance(slots, str) else slots:
-            # Reading __weakref__ of a slotted dataclass raises TypeError on Python 3.11.2.
             if name != "__weakref__" and hasattr(obj, name):
                 names.setdefault(name, getattr(obj, name))
     for name, each in names.items():

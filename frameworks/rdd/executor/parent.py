@@ -11,6 +11,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Coroutine, Iterator
+from functools import partial
 from typing import Any, Final
 
 import grpc
@@ -284,7 +285,7 @@ class Executor:
         self._blocks.forget(message)
         for shuffle in message.shuffles:
             directory = self._settings.outputs / "shuffle" / str(shuffle)
-            self._spawn(asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True))
+            self._spawn(asyncio.to_thread(partial(shutil.rmtree, directory, ignore_errors=True)))
         drop = worker_messages.Drop(message.stages, message.broadcasts, message.rdds)
         for worker in self._pool.workers.values():
             worker.stages.difference_update(message.stages)

@@ -123,7 +123,7 @@ def certificate_from(environment: Mapping[str, str] = os.environ) -> JobCertific
         return None
     try:
         return JobCertificate(**json.loads(environment[TLS_VARIABLE]))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise InvalidValue(TLS_VARIABLE, "***", "is not a certificate and key") from None
 
 

@@ -37,7 +37,7 @@ def run(task: RunTask, stage: Define, state: WorkerState) -> tuple[Outcome, int]
     TaskContext.enter(context)
     try:
         outcome = _compute(work, env)
-    except (Cancelled, ParentExited):
+    except Cancelled, ParentExited:
         raise
     except BaseException as error:
         lost = _fetch_failure(env, error)

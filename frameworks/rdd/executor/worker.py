@@ -62,7 +62,7 @@ def run(settings: Settings, link: socket.socket, counters: int) -> int:
         os.close(counters)
         try:
             _Worker(settings, link, TaskCounters(shared)).serve()
-        except (Cancelled, ParentExited):
+        except Cancelled, ParentExited:
             # Skip the user's atexit handlers, which may hang.
             _exit(0)
     return 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from html import escape
-from typing import Final, TypeVar
+from typing import Final
 
 from frameworks.rdd.core.views import JobView, StageView, View
 from mesos_py.base.human_units import format_duration, format_size
@@ -14,7 +14,6 @@ REFRESH_S: Final = 3
 # Maximum number of finished jobs and stages shown.
 MAX_FINISHED: Final = 50
 
-_AnyView = TypeVar("_AnyView", JobView, StageView)
 
 _STYLE: Final = """
 body { font: 14px sans-serif; margin: 1.5em; color: #222; }
@@ -135,7 +134,9 @@ def _table(title: str, names: Sequence[str], rows: Iterable[Sequence[str]]) -> s
     return f"<h2>{title}</h2><table><tr>{head}</tr>{''.join(body)}</table>"
 
 
-def _latest(views: Sequence[_AnyView], *active_statuses: str) -> list[_AnyView]:
+def _latest[AnyView: (JobView, StageView)](
+    views: Sequence[AnyView], *active_statuses: str
+) -> list[AnyView]:
     """Return the active views, followed by the most recently finished ones."""
     found = [each for each in views if each.status in active_statuses]
     ended = [each for each in reversed(views) if each.status not in active_statuses]

@@ -7,7 +7,7 @@ import os
 import pwd
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from frameworks.jobs.client import JobClient, Listing
 from frameworks.slurm.core import values
@@ -19,8 +19,6 @@ from frameworks.slurm.core.nodes import GPU_OPTIONS, Node, Size
 from frameworks.slurm.core.options import Options, items
 from frameworks.slurm.core.values import is_number
 from mesos_py.errors import MasterTimedOut, Unavailable
-
-T = TypeVar("T")
 
 # The timeout for read-only commands. They must fail within 8 s, including Python's start-up on a
 # busy machine.
@@ -51,7 +49,7 @@ def own_number() -> int | None:
 
 
 @contextlib.contextmanager
-def session(
+def session[T](
     first_call: Callable[[JobClient], T],
     ids: Sequence[JobId] | None = None,
     *,
@@ -83,7 +81,7 @@ def session(
         time.sleep(_RETRY_S)
 
 
-def query(call: Callable[[JobClient], T], ids: Sequence[JobId] | None = None) -> T:
+def query[T](call: Callable[[JobClient], T], ids: Sequence[JobId] | None = None) -> T:
     """Connect to the master, and return the result of a read-only call."""
     with session(call, ids, changes=False) as (_, result):
         return result
@@ -122,7 +120,9 @@ def with_ids(client: JobClient, ids: Sequence[JobId], **filters: Any) -> Listing
     known = {each.number: each for each in found.submissions}
     for first in () if client.own_number else found.submissions:
         if first.details.get("array-job") == "0":
-            query = filters | {"name": first.name, "user": first.user, "since": first.submit_time}
+            query = dict[str, Any](
+                filters, name=first.name, user=first.user, since=first.submit_time
+            )
             known |= {each.number: each for each in client.submissions(**query).submissions}
     return found._replace(submissions=[known[number] for number in sorted(known)])
 
@@ -136,7 +136,7 @@ def check_clusters(options: Options) -> None:
 def _name_of(uid: int) -> str:
     try:
         return pwd.getpwuid(uid).pw_name
-    except (KeyError, OverflowError):
+    except KeyError, OverflowError:
         return str(uid)
 
 

@@ -48,6 +48,6 @@ def parse_date(option: str, text: str, now_s: float) -> float:
         iso = f"{year}-{match[1]}-{match[2]}T{match[4] or '00:00'}"
     try:
         return max(0.0, datetime.fromisoformat(iso).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         forms = "YYYY-MM-DD[THH:MM[:SS]], MM/DD[/YY], HH:MM[:SS], today or now[-2days]"
         raise invalid(option, text, f"must be {forms}") from None

@@ -104,7 +104,7 @@ def multi_prog(text: str, tasks: int, arguments: list[str]) -> list[list[str]]:
         try:
             ids, program, *words = shlex.split(line)
             ranks = range(tasks) if ids == "*" else ranges.parse_ids(ids)
-        except (ValueError, SlurmError):
+        except ValueError, SlurmError:
             raise invalid("multi-prog", line, "must be RANKS PROGRAM [ARGUMENTS]") from None
         if ids != "*" and (ranks[-1] >= tasks or found.keys() & ranks):
             raise invalid("multi-prog", line, f"must name each rank below {tasks} only once")

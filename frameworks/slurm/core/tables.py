@@ -149,7 +149,9 @@ def report(chosen: list[Column], rows: Sequence[object], options: Options) -> Ta
     if header:
         titles = [each.name[: abs(each.width) or None] for each in chosen]
         header = [titles, ["-" * abs(width) for width in widths]]
-    return Table(["".join(map(_fit, cells, widths)) for cells in header + body], chosen)
+    return Table(
+        ["".join(map(_fit, cells, widths, strict=False)) for cells in header + body], chosen
+    )
 
 
 def _fit(text: str, width: int) -> str:

@@ -148,7 +148,7 @@ def fork(streams: list[int]) -> int:
     try:
         # Both parent and child call setpgid, so that the group exists whichever runs first.
         os.setpgid(pid, pid)
-    except (PermissionError, ProcessLookupError):
+    except PermissionError, ProcessLookupError:
         pass
     if not pid:
         for target, source in enumerate(streams):
@@ -170,7 +170,7 @@ def send(pid: int, number: int) -> bool:
     """Signal a process, or a process group if `pid` is negative. Return whether that succeeded."""
     try:
         os.kill(pid, number)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     return True
 

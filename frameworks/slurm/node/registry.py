@@ -78,7 +78,7 @@ class Registry:
                 with open(f"{self._steps}/{name}", encoding="ascii") as file:
                     try:
                         fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-                    except (BlockingIOError, PermissionError):
+                    except BlockingIOError, PermissionError:
                         found[int(name)] = file.read().split()
             except FileNotFoundError:
                 pass

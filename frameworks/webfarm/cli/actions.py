@@ -60,7 +60,6 @@ async def _run(settings: Settings, flags: FarmFlags) -> None:
         await Wrapper(settings, state, balancer, flags.apache()).run()
     except ExceptionGroup as group:
         # Report only the first failure, after which the task group cancelled the other workers.
-        # Avoid `except*`, which before Python 3.11.4 wraps the raised error in a new group.
         if group.split(MesosPyError)[1] is not None:
             raise
         raise _first_error(group) from group

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from fractions import Fraction
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.plan.groups import DEFAULT_SLOT, NO_SIZE, Meter, Size, Vector
 from master.allocator.plan.limits import Limit, Others, tightest
@@ -29,9 +29,9 @@ from mesos_py.allocation import AgentRow
 from mesos_py.resources.vector import MILLI
 
 # (framework ID, role). The ID is empty for a role's unused reservations.
-Pair: TypeAlias = tuple[str, str]
+type Pair = tuple[str, str]
 # A leaf's position in the order of offers: step, tier, level, last turn, node index.
-Key: TypeAlias = tuple[int, int, float, int, int]
+type Key = tuple[int, int, float, int, int]
 # The steps of a key. The first three are below their target.
 OWN, SHARE, BORROW, IDLE_OWNER, SATISFIED = range(5)
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.plan.tree import RATIO_SCALE, Column, Node, Tree
 
 # Amounts by leaf index, for each dimension. Missing leaves have 0.
-Table: TypeAlias = list[dict[int, int]]
+type Table = list[dict[int, int]]
 
 # The integer that stands for a dominant share of 1, or for a fraction of 1.
 _WHOLE: Final = 10**15

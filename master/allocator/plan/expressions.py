@@ -102,7 +102,7 @@ def _evaluate(node: ast.expr, values: Mapping[str, str | float]) -> Any:
             return _OPERATORS[type(kind)](one, other)
         case ast.Compare(left=left, ops=kinds, comparators=rights):
             sides = [_evaluate(each, values) for each in (left, *rights)]
-            return all(map(_compare, kinds, sides, sides[1:]))
+            return all(map(_compare, kinds, sides, sides[1:], strict=False))
         case _:
             assert isinstance(node, ast.Call)
             assert isinstance(node.func, ast.Name)
@@ -132,5 +132,5 @@ def _compare(kind: ast.cmpop, left: Any, right: Any) -> bool:
 def _number(value: Any) -> float | None:
     try:
         return float(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return None

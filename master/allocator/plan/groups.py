@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.plan.model import Group, Plan
 from mesos_py.allocation import AgentRow
@@ -13,7 +13,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
 # One integer per dimension: whole slots, or thousandths of a resource.
-Vector: TypeAlias = tuple[int, ...]
+type Vector = tuple[int, ...]
 
 DEFAULT_SLOT: Final = {"cpus": MILLI}
 MAX_SLOTS_PER_AGENT: Final = 1_000_000

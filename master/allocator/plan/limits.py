@@ -8,14 +8,14 @@ per book. `limit` applies to the usage in all books of the group together. `borr
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from master.allocator.plan.room import Room
 from master.allocator.plan.tree import UNLIMITED, Column, Node
 
 # The accounting for one resource in the rest of a group: a (host owner, `Room`) pair for each other
 # `Book`. The owner is None for unowned agents.
-Others: TypeAlias = Sequence[tuple[Node | None, Room]]
+type Others = Sequence[tuple[Node | None, Room]]
 
 
 class Limit(NamedTuple):

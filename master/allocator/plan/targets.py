@@ -142,11 +142,13 @@ class Calculator:
         if all(part.get(index, 0) >= units for part, units in zip(parts, first, strict=True)):
             return divider.fill(node, supply, needs, rounding)
         others = [{i: need for i, need in each.items() if i != index} for each in needs]
-        parts = divider.fill(node, list(map(sub, supply, first)), others, rounding)
+        parts = divider.fill(node, list(map(sub, supply, first, strict=False)), others, rounding)
         return [part | {index: units} for part, units in zip(parts, first, strict=True)]
 
     def _lacking(self, targets: list[Target], floor: Sequence[int]) -> list[int]:
-        return list(map(sub, floor, (each.total[self._unplanned] for each in targets)))
+        return list(
+            map(sub, floor, (each.total[self._unplanned] for each in targets), strict=False)
+        )
 
     def _fit(self, wants: Sequence[Sequence[int]]) -> Sequence[Sequence[int]]:
         """Scale down each demand that exceeds the capacity or its limit, keeping its proportions.

@@ -10,7 +10,6 @@ Tasks launched for a named `Need` must also use preferred agents, such as owned 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from master.allocator.allowance import allowance
 from master.allocator.filters import blocked_until
@@ -28,7 +27,7 @@ from mesos_py.allocation import AgentRow, Need
 from mesos_py.resources import Resources
 
 # Tests whether the agents of a `Book` have room for a task of a framework.
-HasRoom: TypeAlias = Callable[[Book, Contender, Need], bool]
+type HasRoom = Callable[[Book, Contender, Need], bool]
 
 
 def ahead_of(

@@ -9,7 +9,6 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
-from typing import TypeAlias
 
 from master.allocator.quantities import Quantities, add, least, subtract, withhold
 from master.allocator.roles import Contender
@@ -96,7 +95,7 @@ class Booking:
 
 
 # A predicate that tests whether the current offer or transaction may use a booking's resources.
-IsOpen: TypeAlias = Callable[[Booking], bool]
+type IsOpen = Callable[[Booking], bool]
 
 
 class Calendar:

@@ -16,7 +16,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.needs import Rank
 from master.allocator.quantities import covers
@@ -47,7 +47,7 @@ _MAX_SAMPLES: Final = 8
 
 # The cost of borrowing from some tasks. The fields are compared in order: whether a new loan is
 # needed, the CPUs of the lenders beyond those borrowed, and how long the lenders have lent so far.
-_Price: TypeAlias = tuple[int, int, float]
+type _Price = tuple[int, int, float]
 
 
 def _is_changing_hands(wait: Wait, site: Site) -> bool:

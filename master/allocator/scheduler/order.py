@@ -12,7 +12,6 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TypeAlias
 
 from master.allocator.roles import Contender
 from master.allocator.scheduler.policy import Policy
@@ -21,7 +20,7 @@ from master.allocator.scheduler.waits import Wait
 
 # A queue item: a framework's waiting tasks, or a framework that takes offers but has declared no
 # waiting tasks.
-Item: TypeAlias = Wait | Contender
+type Item = Wait | Contender
 
 
 @dataclass(slots=True, eq=False)

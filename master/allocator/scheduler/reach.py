@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from itertools import compress
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from master.allocator.placement import capacity_for, exclusion
 from master.allocator.quantities import Quantities, add, count_fitting, covers
@@ -16,10 +16,8 @@ from master.allocator.sorter import OnFailure
 from mesos_py.allocation import AgentRow, Need
 from mesos_py.policy import ancestors
 
-K = TypeVar("K")
-V = TypeVar("V")
 # A set of agents as a bitmask. Bit N stands for the agent at position N in `Reach`.
-Mask: TypeAlias = int
+type Mask = int
 
 # `of_needs` examines at most this many `Need` declarations. A framework with more is assumed to be
 # able to use every agent that it may be offered.
@@ -191,7 +189,7 @@ class Reach:
         return mask
 
 
-def _remember(cache: dict[K, V], key: K, value: V) -> V:
+def _remember[K, V](cache: dict[K, V], key: K, value: V) -> V:
     if len(cache) >= _MAX_CACHED:
         cache.clear()
     cache[key] = value

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import chain, islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.headroom import Headroom
 from master.allocator.quantities import least
@@ -40,7 +40,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
 # Builds the `Policy` for one scheduling pass. The caller must call `Headroom.begin` first.
-MakePolicy: TypeAlias = Callable[[ClusterView, Headroom, Sequence[Wait], float], Policy]
+type MakePolicy = Callable[[ClusterView, Headroom, Sequence[Wait], float], Policy]
 
 _MIN_INTERVAL_S: Final = 0.05
 # The minimum time to hold a ready booking. A scheduler that uses transactions may take this long to

@@ -7,7 +7,7 @@ from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from master.allocator.quantities import Quantities, dominant, subtract
 from master.allocator.scheduler.entitlement import units_within_guarantee
@@ -61,7 +61,7 @@ class _Attempt(NamedTuple):
 
 # Each heap entry has the price, the agent's index, the number of tasks placed when the price was
 # computed, and the victims.
-_Queue: TypeAlias = list[tuple[Price, int, int, list[Choice]]]
+type _Queue = list[tuple[Price, int, int, list[Choice]]]
 
 
 @dataclass(slots=True)

@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from master.allocator.needs import RUNNING, Rank, allocated, unmet
 from master.allocator.quantities import Quantities, add, covers, dominant
@@ -25,7 +25,7 @@ _MAX_ALIKE: Final = 100
 
 # Identifies a `Wait`: the framework and role, the `Need`'s name and task size, and an index that
 # distinguishes duplicates.
-_Key: TypeAlias = tuple[Contender, str, Resources, int]
+type _Key = tuple[Contender, str, Resources, int]
 
 
 class Guess(NamedTuple):

@@ -11,11 +11,11 @@ import marshal
 import socket
 import sys
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesos_py.version import VERSION
 
-Record: TypeAlias = tuple[Any, ...]
+type Record = tuple[Any, ...]
 
 # The master passes its BUILD as a front end's first argument. If the front end's own BUILD differs,
 # it exits with OTHER_BUILD_STATUS. Future releases must keep this check, because the package may be

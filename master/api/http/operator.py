@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from aiohttp import web
 
@@ -27,9 +27,9 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 Call: Final = op.Call
-BodyReader: TypeAlias = Callable[[web.Request], Awaitable[bytes]]
+type BodyReader = Callable[[web.Request], Awaitable[bytes]]
 # Supplies the values for GET_METRICS, under their Mesos names.
-MetricsSource: TypeAlias = Callable[[Caller], dict[str, float]]
+type MetricsSource = Callable[[Caller], dict[str, float]]
 
 _FILE_HANDLERS: Final = {
     Call.LIST_FILES: MasterFiles.list_files,

@@ -12,7 +12,7 @@ import asyncio
 import uuid
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp import web
 
@@ -41,7 +41,6 @@ Call = sched.Call
 STREAM_ID: Final = "Mesos-Stream-Id"
 # Calls whose Accept header is validated.
 _CHECK_ACCEPT_HEADER: Final = frozenset({Call.SUBSCRIBE, Call.RECONCILE_OPERATIONS})
-T = TypeVar("T")
 
 
 class SchedulerApi:
@@ -129,7 +128,7 @@ def _retrieve_exception(task: asyncio.Task[int]) -> None:
 # --- Calls into the core -------------------------------------------------------------------------
 
 
-async def run_queued(streams: Streams, step: Callable[[], T]) -> T:
+async def run_queued[T](streams: Streams, step: Callable[[], T]) -> T:
     """Run `step` through the fair queue while the leader lease is valid, and return its result.
 
     Raises Unavailable if leadership has ended.
@@ -152,7 +151,7 @@ async def run_queued(streams: Streams, step: Callable[[], T]) -> T:
     return outcome.result()
 
 
-def _run_as_leader(streams: Streams, step: Callable[[], T]) -> T:
+def _run_as_leader[T](streams: Streams, step: Callable[[], T]) -> T:
     shell = streams.schedulers.shell
     if not shell.lease.is_valid():
         # The lease expired while the call was queued.

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import urllib.parse
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from aiohttp import web
 from google.protobuf.message import Message
@@ -31,7 +31,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 Call: Final = op.Call
 # Handles a request using the current term's operator service.
-Handler: TypeAlias = Callable[[web.Request, OperatorService], Awaitable[web.Response]]
+type Handler = Callable[[web.Request, OperatorService], Awaitable[web.Response]]
 
 
 class V0Calls:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Awaitable, Callable, Hashable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from aiohttp import web
 
@@ -29,7 +29,7 @@ from mesos_py.telemetry.metrics import CONTENT_TYPE
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION
 
-Render: TypeAlias = Callable[[], Awaitable[bytes]]
+type Render = Callable[[], Awaitable[bytes]]
 
 _NUMBER: Final = re.compile(r"[0-9]{1,18}", re.ASCII)
 _HEX: Final = re.compile(r"0[xX][0-9a-fA-F]{1,15}", re.ASCII)

@@ -83,7 +83,7 @@ class Acceptor:
         for _ in range(_BATCH):
             try:
                 accepted, _ = self._socket.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError as error:
                 self._pause(str(error), limit)

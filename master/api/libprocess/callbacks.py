@@ -9,7 +9,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from google.protobuf.message import Message
 
@@ -19,7 +19,7 @@ from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http import keepalive
 from mesos_py.http.libprocess.framing import Pid
 
-Network: TypeAlias = ipaddress.IPv4Network
+type Network = ipaddress.IPv4Network
 FLAG: Final = "--v0-callback-networks"
 TIMEOUT_S: Final = 5.0
 # Limits on connections that do not belong to a session yet.

@@ -8,7 +8,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from master.api.libprocess.callbacks import Peer
 from mesos_py.errors import InvalidValue, Unauthenticated, Unavailable
@@ -23,10 +23,8 @@ MAX_ENTRIES: Final = 10_000
 # After this many failures, an address must wait for TIMEOUT_S.
 MAX_FAILURES: Final = 10
 
-V = TypeVar("V")
 
-
-class _Expiring(Generic[V]):
+class _Expiring[V]:
     """A mapping whose entries last for TIMEOUT_S. If it is full, the oldest one is dropped."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ import itertools
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.api.libprocess import translation
 from master.api.libprocess.callbacks import Dialer, Network, Peer, callback_address
@@ -34,7 +34,7 @@ log = logs.get("v0")
 
 Call = sched.Call
 Event = sched.Event
-Handler: TypeAlias = Callable[[Streams, Peer, bytes], Awaitable[None]]
+type Handler = Callable[[Streams, Peer, bytes], Awaitable[None]]
 
 # Time for sessions to deliver their last message at shutdown.
 _CLOSE_S: Final = 0.5

@@ -165,7 +165,7 @@ class Session:
                 writer.write(b"".join(batch))
                 async with asyncio.timeout(MAX_STALL_S):
                     await writer.drain()
-        except (OSError, Unavailable):
+        except OSError, Unavailable:
             return False
         return True
 

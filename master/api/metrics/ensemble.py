@@ -10,7 +10,7 @@ import contextlib
 import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
@@ -23,7 +23,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.ensemble")
 
-ListCandidates: TypeAlias = Callable[[], Awaitable[Sequence[MasterAddress]]]
+type ListCandidates = Callable[[], Awaitable[Sequence[MasterAddress]]]
 
 HELP: Final = {
     "zookeeper_server_info{server,state,version}": "Always 1; the labels give the last probe",
@@ -92,7 +92,7 @@ class EnsembleMonitor:
         try:
             async with asyncio.timeout(_TIMEOUT_S):
                 self.record_candidates(await candidates())
-        except (TimeoutError, MesosPyError):
+        except TimeoutError, MesosPyError:
             # Stop exporting the candidates. A stale list would contradict the metrics of masters
             # that can still reach ZooKeeper.
             self._sees_election = False

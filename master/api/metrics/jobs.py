@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from prometheus_client.metrics_core import Metric
 
@@ -18,9 +18,9 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 
 TIMEOUT_S: Final = 1.0
 
-_Json: TypeAlias = Mapping[str, Any]
+type _Json = Mapping[str, Any]
 # A metric's name, label values and value.
-_Sample: TypeAlias = tuple[str, tuple[str, ...], float]
+type _Sample = tuple[str, tuple[str, ...], float]
 
 
 class JobMetrics:
@@ -82,7 +82,7 @@ async def _list_jobs(host: JobHost) -> _Json | None:
     try:
         async with asyncio.timeout(TIMEOUT_S):
             listing: _Json = await host.request(UNRESTRICTED, "GET", "/jobs:metrics", {}, None)
-    except (TimeoutError, MesosPyError):
+    except TimeoutError, MesosPyError:
         return None
     return listing
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from master.api.operator import permissions
 from master.api.operator.calendar import CalendarCalls
@@ -46,9 +46,7 @@ class Handlers(Protocol):
     snapshots: Snapshots
 
 
-Handler: TypeAlias = Callable[
-    [Handlers, op.Call, Caller], op.Response | Coroutine[Any, Any, op.Response]
-]
+type Handler = Callable[[Handlers, op.Call, Caller], op.Response | Coroutine[Any, Any, op.Response]]
 
 
 @dataclass(frozen=True)

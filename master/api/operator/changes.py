@@ -155,7 +155,7 @@ class Changes:
     def _operate(self, agent_id: str, operation: pb.Offer.Operation, caller: Caller) -> op.Response:
         try:
             self._shell.core.operate(agent_id, operation, self._shell.now(), caller)
-        except (InvalidValue, Forbidden, Conflict):
+        except InvalidValue, Forbidden, Conflict:
             # The error could reveal that a volume exists and who created it. If the caller may not
             # view the volume's role, raise a permission error instead.
             if operation.type in _ON_VOLUMES:

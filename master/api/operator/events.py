@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, OrderedDict
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.api.operator import convert
 from master.api.operator.visibility import Visibility
@@ -30,11 +30,11 @@ MAX_SUBSCRIBERS: Final = 1000
 MAX_BUFFERED: Final = 100_000
 
 # Serializes an event for one media type.
-Encode: TypeAlias = Callable[[op.Event], bytes]
+type Encode = Callable[[op.Event], bytes]
 # The framework and task that an event is about, which decide who may see it.
-_Subject: TypeAlias = tuple[Framework | None, Task | None]
+type _Subject = tuple[Framework | None, Task | None]
 # (FrameworkInfo, connected, recovered); a change triggers FRAMEWORK_UPDATED.
-_Fingerprint: TypeAlias = tuple[bytes, bool, bool]
+type _Fingerprint = tuple[bytes, bool, bool]
 
 
 class Subscriber:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.http.jsonpb import as_object
 from mesos_py.security.authorization.actions import Action
@@ -13,7 +13,7 @@ from mesos_py.security.policy.contents import PolicyText
 from mesos_py.v1 import operator_pb2 as op
 
 # Raises Forbidden unless the caller may make the call.
-Rule: TypeAlias = Callable[[Caller, op.Call], None]
+type Rule = Callable[[Caller, op.Call], None]
 
 # Larger requests are audited without their arguments.
 _MAX_AUDITED_BYTES: Final = 16 * 1024

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import compress
 from operator import sub
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.engine import Engine
 from master.allocator.plan import schedule
@@ -41,7 +41,7 @@ log = logs.get("master.operator")
 MAX_MESSAGE_CHARS: Final = 1000
 MAX_LISTED_HOSTS: Final = 100
 # Maps each leaf consumer's path to the (framework ID, role) pairs that belong to the consumer.
-_Members: TypeAlias = dict[str, list[tuple[str, str]]]
+type _Members = dict[str, list[tuple[str, str]]]
 
 
 class PlanCalls:
@@ -297,7 +297,9 @@ def _add_consumers(
         owned = [sum(column.owned[node.index] for node in top) for column in columns]
         group.total.CopyFrom(message(book.tree.root))
         group.total.owned.update(book.shown(owned))
-        group.balance.update(book.shown(map(sub, (column.capacity for column in columns), owned)))
+        group.balance.update(
+            book.shown(map(sub, (column.capacity for column in columns), owned, strict=False))
+        )
 
 
 def _role_of(path: str) -> str:

@@ -34,7 +34,7 @@ class QueueCalls:
         try:
             async with asyncio.timeout(_JOBS_TIMEOUT_S), self._turn:
                 jobs = await self.list_jobs() if self.list_jobs else []
-        except (MesosPyError, TimeoutError):
+        except MesosPyError, TimeoutError:
             gaps.append("the job scheduler did not answer, so waiting jobs and numbers are missing")
         c, now = self._shell.core.cluster, self._shell.now()
         listing = Listing(c, caller, now)

@@ -7,7 +7,7 @@ import itertools
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol, TypeVar
 
 from master.api.runtime.batch_encoding import ENTRY_HEADS, MAX_JOINED_BYTES
 from master.api.runtime.link import Link
@@ -63,7 +63,7 @@ class Sender(Protocol):
 
 
 L = TypeVar("L", bound=Link)
-MakeLink: TypeAlias = Callable[[int, str, Outbox[bytes]], L]
+type MakeLink[L: Link] = Callable[[int, str, Outbox[bytes]], L]
 
 
 @dataclass(slots=True)

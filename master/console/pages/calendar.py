@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from master.api.operator import calendar as calls
 from master.console.cache import Pacer
@@ -19,7 +19,7 @@ from mesos_py.v1 import operator_pb2 as op
 
 RANGES: Final = {"6h": 6 * 3600, "1d": 86400, "7d": 7 * 86400, "30d": 30 * 86400}
 
-_Host: TypeAlias = tuple[str, list[Json]]
+type _Host = tuple[str, list[Json]]
 
 
 async def reservations(query: Query) -> Json:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from master.allocator.quantities import dominant
 from master.api.operator import past_usage
@@ -24,7 +24,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import plan_pb2 as pl
 from mesos_py.v1 import types_pb2 as pb
 
-_Policies: TypeAlias = dict[str, RolePolicy]
+type _Policies = dict[str, RolePolicy]
 
 
 async def roles(query: Query) -> Json:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, shortened
@@ -15,7 +15,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 # (framework_id, task_id) or (framework_id, executor_id)
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 
 
 class Owner(NamedTuple):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.core.offers import operation_status, resource_operations
 from master.core.state import encoded_events
@@ -32,7 +32,7 @@ from mesos_py.security.redaction import redacted
 from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
-Reason: TypeAlias = pb.TaskStatus.Reason.ValueType
+type Reason = pb.TaskStatus.Reason.ValueType
 
 _MAX_TASK_USERS: Final = 100
 _REGISTER: Final = Action.REGISTER_FRAMEWORKS

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Offer, OfferStats
@@ -10,7 +10,7 @@ from mesos_py.base.clock import Now
 
 # Beyond this, the statistics of roles without frameworks are dropped.
 MAX_ROLES = 1000
-Outcome: TypeAlias = Literal["accepted", "declined", "expired", "rescinded"]
+type Outcome = Literal["accepted", "declined", "expired", "rescinded"]
 
 
 def record_sent(c: Cluster, framework: Framework, offer: Offer) -> None:

@@ -8,7 +8,7 @@ without an ID get no status updates.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Operation
@@ -25,7 +25,7 @@ MAX_WAITING_BYTES: Final = 1024 * 1024
 MAX_WAITING: Final = 1000
 # The operation may still have been applied; later offers show whether it was.
 _NOT_KNOWN: Final = "unknown to the agent: it never arrived, or its record was damaged"
-State: TypeAlias = pb.OperationState.ValueType
+type State = pb.OperationState.ValueType
 
 # --- To the agent --------------------------------------------------------------------------------
 

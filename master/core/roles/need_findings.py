@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.allocator.needs import allows
 from master.allocator.placement import capacity_for, exclusion, usable_by
@@ -29,7 +29,7 @@ from mesos_py.resources.wording import amount_in_words, in_words, scalars_in_wor
 
 _GPU_REMEDY: Final = "ask for a GPU (--gpus), or run the master with --no-filter-gpu-resources"
 # Resources by agent ID.
-_Amounts: TypeAlias = Mapping[str, Resources]
+type _Amounts = Mapping[str, Resources]
 
 
 def uncovered(c: Cluster, framework: Framework) -> list[Need]:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from mesos_py.v1 import types_pb2 as pb
 
-AgentAddress: TypeAlias = tuple[str, int, str]  # ip, port, host name
+type AgentAddress = tuple[str, int, str]  # ip, port, host name
 
 
 class AddressIndex:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
 
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import InvalidValue, Unavailable
@@ -16,7 +15,7 @@ from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
-Key: TypeAlias = tuple[str, str]  # host name in lower case, IP address; "": any
+type Key = tuple[str, str]  # host name in lower case, IP address; "": any
 MODE = pb.MachineInfo
 
 

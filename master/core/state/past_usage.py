@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 # A role and a user.
-Owner: TypeAlias = tuple[str, str]
+type Owner = tuple[str, str]
 
 MAX_OWNERS: Final = 2000
 # An idle user's average is discarded once it falls below this fraction of the cluster.

@@ -13,7 +13,7 @@ import math
 from collections import OrderedDict, deque
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from master.core.state import encoded_events
 from master.core.state.ledger import Holder
@@ -42,7 +42,7 @@ _EXTRA_FIELDS: Final = (
     *("labels", "discovery", "container", "health_check", "kill_policy"),
     "max_completion_time",
 )
-ExecutorKey: TypeAlias = tuple[str, str]  # (agent_id, executor_id)
+type ExecutorKey = tuple[str, str]  # (agent_id, executor_id)
 
 
 class KillCause(NamedTuple):
@@ -320,7 +320,7 @@ class InverseFilter(NamedTuple):
     until_s: float
 
 
-InverseKey: TypeAlias = tuple[str, str]  # (agent_id, framework_id)
+type InverseKey = tuple[str, str]  # (agent_id, framework_id)
 
 
 @dataclass(slots=True)

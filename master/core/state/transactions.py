@@ -6,7 +6,7 @@ import math
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from master.core.state.ledger import Holder
 from master.core.state.revocations import MAX_RECENT, ActiveRevocation
@@ -19,7 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 # The messages of a result's rejections that name tenants, by position. A `CommitResult` can hold
 # only plain strings, so it has these messages without their names until it is sent.
-NamedReasons: TypeAlias = dict[int, Message]
+type NamedReasons = dict[int, Message]
 
 
 @dataclass(frozen=True, slots=True)

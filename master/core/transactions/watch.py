@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from master.core.roles.access import role_refusal
 from master.core.state.cluster import Cluster
@@ -32,7 +32,7 @@ _NO_OUTLOOK: Final = Outlook()
 
 # Watchers that keep up get the same rows, which are encoded once.
 # The key is (tasks, viewer, agent IDs).
-_EncodedRows: TypeAlias = dict[tuple[bool, bool, str | None, tuple[str, ...]], cell.Update]
+type _EncodedRows = dict[tuple[bool, bool, str | None, tuple[str, ...]], cell.Update]
 
 
 def gate_for(c: Cluster, framework: Framework, role: str, now: Now) -> ClaimGate:

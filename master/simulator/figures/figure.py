@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from master.simulator.experiment import Experiment
 from master.simulator.figures.comparison import Comparison
 from master.simulator.metrics import Json
 
 # Results by curve label and x value.
-Curves: TypeAlias = Mapping[str, Mapping[float, Json]]
+type Curves = Mapping[str, Mapping[float, Json]]
 
 
 class Panel(NamedTuple):

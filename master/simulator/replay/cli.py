@@ -15,7 +15,6 @@ import click
 from master.simulator.progress import progress_bar
 from master.simulator.replay.tables import show_reservations, show_roles, show_users
 from mesos_py.base.exit_codes import Exit
-from mesos_py.cli.options import F
 from mesos_py.errors import InvalidValue, MesosPyError
 
 if TYPE_CHECKING:
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from mesos_py.policy import RolePolicy
 
 
-def _role_option(name: str, metavar: str, text: str) -> Callable[[F], F]:
+def _role_option[F: Callable[..., Any]](name: str, metavar: str, text: str) -> Callable[[F], F]:
     return click.option(name, multiple=True, metavar=f"ROLE={metavar}", help=f"{text} Repeatable.")
 
 

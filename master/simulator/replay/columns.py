@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from master.simulator.replay.delimited import Table, key_of
 from mesos_py.base.spelling import closest
@@ -25,7 +25,7 @@ _SCALED: Final = re.compile(r"(.+)([*/]) *([0-9]{1,15}(?:\.[0-9]{1,15})?(?:e-?[0
 
 # A map from each job field to its column, in the syntax of --column. The built-in maps list several
 # candidate columns for a field, separated by spaces.
-Names: TypeAlias = Mapping[str, str]
+type Names = Mapping[str, str]
 
 
 class Source(NamedTuple):

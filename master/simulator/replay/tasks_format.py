@@ -28,7 +28,7 @@ def read_tasks(name: str, text: str) -> Trace:
         raise InvalidValue(
             f"{name} line {error.lineno}", near, f"invalid JSON: {error.msg}"
         ) from None
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         raise InvalidValue("TRACE", name, "has too deep a nesting or too long a number") from None
     if not isinstance(entries, list):
         raise InvalidValue(

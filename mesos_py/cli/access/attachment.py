@@ -126,7 +126,7 @@ class _Attachment:
             try:
                 try:
                     place = await self._relay.ask(self._locate)
-                except (Unavailable, NotFound):
+                except Unavailable, NotFound:
                     # The agent may be within reach although the master is not.
                     if place is None:
                         raise

@@ -84,7 +84,7 @@ Match originalhost "*.{self._domain},!*'*" user "*,!*'*"
         ]
         try:
             subprocess.run(command, stdin=subprocess.DEVNULL, check=True)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             raise HostNotReady("program", "ssh-keygen", "failed; is OpenSSH installed?") from None
 
     def _is_include(self, line: bytes) -> bool:

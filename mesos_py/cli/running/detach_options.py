@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
 from mesos_py.cli.after_option import after_option
 from mesos_py.cli.notify_options import NOTIFY_OPTIONS, notify_options
 from mesos_py.cli.queue_options import QUEUE_OPTIONS, queue_options
-
-_Command = TypeVar("_Command", bound=Callable[..., Any])
 
 DETACH_OPTIONS: Final = (
     "after",
@@ -38,7 +36,7 @@ _OPTIONS: Final = (
 )
 
 
-def detach_options(command: _Command) -> _Command:
+def detach_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the options that require --detach to a command."""
     for option in reversed(_OPTIONS):
         command = option(command)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from mesos_py.cli.running.job import Together
     from mesos_py.cli.running.topology import Topology
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 TOGETHER_OPTIONS: Final = ("together", "torch", "per_agent", "until_leader_exits")
 
@@ -45,7 +44,7 @@ _OPTIONS: Final = (
 )
 
 
-def gang_options(command: F) -> F:
+def gang_options[F: Callable[..., Any]](command: F) -> F:
     """Add the gang options to a command."""
     command = topology_options(command)
     for option in reversed(_OPTIONS):

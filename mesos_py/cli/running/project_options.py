@@ -6,16 +6,14 @@ import glob
 import posixpath
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from mesos_py.errors import InvalidValue
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def project_options(command: F) -> F:
+def project_options[F: Callable[..., Any]](command: F) -> F:
     """Add `--project` and `--output` to a command, which must call `resolved`."""
     project = click.option(
         "--project",

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
 
 from mesos_py.scheduler.avoidance import NO_AGENTS
 
-T = TypeVar("T")
 
-
-class ReadyQueue(Generic[T]):
+class ReadyQueue[T]:
     """A queue of items, grouped by the set of agents that each item avoids.
 
     With this grouping, finding an item for an offer does not require scanning all items.

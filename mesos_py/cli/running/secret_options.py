@@ -46,7 +46,7 @@ def registry_config_of(path: str) -> bytes:
     content = _read("--registry-config", path, path)
     try:
         config = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidValue("--registry-config", path, "is not valid JSON") from None
     auths = config.get("auths") if isinstance(config, dict) else None
     if not isinstance(auths, dict) or not any(auths.values()):

@@ -119,7 +119,7 @@ class StdinForwarder:
         while True:
             try:
                 response = await self._write(request)
-            except (Forbidden, InvalidValue, UnsupportedProtocol):
+            except Forbidden, InvalidValue, UnsupportedProtocol:
                 raise
             except MesosPyError:
                 if not self._job.is_live(request.task_id):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -13,7 +13,6 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from mesos_py.cli.running.job import Stopping
 
-_Command = TypeVar("_Command", bound=Callable[..., Any])
 
 _MAX_GRACE_S: Final = 365 * 86400.0
 _OPTIONS: Final = (
@@ -43,7 +42,7 @@ _OPTIONS: Final = (
 )
 
 
-def stop_options(command: _Command) -> _Command:
+def stop_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Decorate a command with the options that control how instances are stopped."""
     for option in reversed(_OPTIONS):
         command = option(command)

@@ -99,7 +99,7 @@ async def _probe(address: Address, tls: Tls | None, timeout_s: float) -> Member:
             return await _ask(address, tls)
     except TimeoutError:
         state, detail = State.UNREACHABLE, f"no answer within {timeout_s:g} s"
-    except (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
+    except ConnectionResetError, BrokenPipeError, ssl.SSLEOFError, ssl.SSLZeroReturnError:
         state, detail = State.CLOSED, ""
     except (ssl.SSLError, InvalidValue) as error:
         state = State.CERTIFICATE_EXPIRED if is_expiry_error(error) else State.TLS_FAILED

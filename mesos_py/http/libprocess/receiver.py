@@ -11,7 +11,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from mesos_py.base.address import Address
 from mesos_py.errors import InvalidValue, MesosPyError, TooLarge, Unavailable, shortened
@@ -41,10 +41,10 @@ class Message(NamedTuple):
 
 
 # Raises MesosPyError to reject the message.
-Handler: TypeAlias = Callable[[Message], Awaitable[None]]
+type Handler = Callable[[Message], Awaitable[None]]
 # Takes a sender and its source address. Returns whether the sender has authenticated or does not
 # have to.
-IsTrusted: TypeAlias = Callable[[framing.Pid, str], bool]
+type IsTrusted = Callable[[framing.Pid, str], bool]
 
 
 class Receiver:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesos_py.security.authorization.actions import METRICS as METRICS_PATH
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
 
 # The objects that are granted for each action. None means all objects.
-Grants: TypeAlias = Mapping[Action, Sequence[str] | None]
+type Grants = Mapping[Action, Sequence[str] | None]
 
 ADMIN: Final[Grants] = dict.fromkeys(Action)
 AGENT: Final[Grants] = {Action.REGISTER_AGENTS: None}

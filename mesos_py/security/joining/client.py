@@ -6,7 +6,7 @@ import contextlib
 import json
 import ssl
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from cryptography import x509
 
@@ -18,8 +18,6 @@ from mesos_py.security.joining import members, requests
 from mesos_py.security.tls import certificates
 from mesos_py.security.tls.chains import TrustStore
 from mesos_py.security.tls.contexts import new_context
-
-T = TypeVar("T")
 
 _TIMEOUT_S: Final = 10.0
 _MAX_REPLY_BYTES: Final = 16 * 1024 * 1024
@@ -64,7 +62,7 @@ def request_certificate(masters: Sequence[Address], ca_pem: bytes, body: bytes) 
     return post(masters, context, requests.PATH, body, parse)
 
 
-def post(
+def post[T](
     masters: Sequence[Address],
     context: ssl.SSLContext,
     path: str,

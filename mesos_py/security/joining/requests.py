@@ -57,7 +57,7 @@ def verify(body: bytes) -> Request:
         signer = _require_p256("credential", credential[0].public_key())
         signer.verify(bytes.fromhex(signature), _signed_part(host, key), _ALGORITHM)
         wanted = _require_p256("key", serialization.load_pem_public_key(key.encode()))
-    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, InvalidSignature, UnsupportedAlgorithm:
         raise Unauthenticated("the request has an invalid key or signature") from None
     return Request(checked_host("host", host), wanted, credential)
 
@@ -66,7 +66,7 @@ def parse_public_key(pem: str) -> ec.EllipticCurvePublicKey:
     """Parse a P-256 public key. Raises InvalidValue."""
     try:
         return _require_p256("key", serialization.load_pem_public_key(pem.encode()))
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         # Do not show the value, which may be a private key.
         raise InvalidValue("key", "***", "is not a PEM public key") from None
 

@@ -75,7 +75,7 @@ def parse_token(text: str, source: str) -> JoinToken:
         data = stream.decompress(base64.urlsafe_b64decode(found[2] + "=="), _MAX_BYTES)
         if stream.eof and not stream.unused_data:
             return _validated(json.loads(data))
-    except (ValueError, TypeError, KeyError, RecursionError, zlib.error, InvalidValue):
+    except ValueError, TypeError, KeyError, RecursionError, zlib.error, InvalidValue:
         pass
     raise InvalidValue("--join", source, "is a damaged or incomplete token; copy it again")
 

@@ -50,7 +50,7 @@ def parse_answer(output: bytes, source: str) -> Answer:
                 raise error(f"cannot log in on {source}: {shortened(str(content[key]))}")
         texts = {name: fields.text(name, content[name]) for name in Answer._fields[:-1]}
         return Answer(**texts, lifetime_s=int(content["lifetime_s"]))
-    except (ValueError, TypeError, KeyError, InvalidValue):
+    except ValueError, TypeError, KeyError, InvalidValue:
         raise Unavailable(f"cannot log in on {source}: its answer is incomplete") from None
 
 

@@ -100,5 +100,5 @@ def _is_for(directory: Path, master: str) -> bool:
         if master.startswith("https://"):
             return master.startswith(tuple(f"https://{each.host}:" for each in own))
         return any(parse_address(each.lower()) in own for each in master.split(","))
-    except (OSError, ValueError, KeyError, InvalidValue):
+    except OSError, ValueError, KeyError, InvalidValue:
         return False

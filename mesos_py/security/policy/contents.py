@@ -83,7 +83,7 @@ def unpack(revision: sec.Revision) -> PolicyText:
     """Decompress the policy in a `Revision`. Raises InvalidValue if the data is damaged."""
     try:
         policy = sec.Policy.FromString(zlib.decompressobj().decompress(revision.packed, MAX_BYTES))
-    except (zlib.error, DecodeError):
+    except zlib.error, DecodeError:
         policy = sec.Policy()
     text = PolicyText(policy.acls, policy.tokens, policy.crl)
     if text.digest != revision.digest:

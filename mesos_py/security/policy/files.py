@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from mesos_py.security.authorization.acl_file import parse_acl_file
 from mesos_py.security.authorization.authorizer import Authorizer
@@ -14,8 +14,6 @@ from mesos_py.security.tls.contexts import read_pem
 from mesos_py.security.tls.revocation import Revocations, parse_revocations
 from mesos_py.security.tls.server import ServerTls
 from mesos_py.security.tokens import parse_tokens
-
-T = TypeVar("T")
 
 
 class PolicyFiles:
@@ -78,7 +76,7 @@ class PolicyFiles:
         return parse_revocations(field, source, pem, known)
 
 
-def _load(
+def _load[T](
     name: str, given: object, parse: Callable[[str, str], T]
 ) -> Reloadable[tuple[str, T]] | None:
     """Load a JSON setting as a reloadable (text, parsed value) pair. Return None if it is unset."""

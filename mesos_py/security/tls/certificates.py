@@ -234,7 +234,7 @@ def parse_certificates(field: str, source: str, pem: bytes) -> list[x509.Certifi
     try:
         with lenient_parsing():
             return x509.load_pem_x509_certificates(pem)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise InvalidValue(field, source, "is not a PEM certificate") from None
 
 
@@ -257,7 +257,7 @@ def parse_key(source: str, key_pem: bytes) -> ec.EllipticCurvePrivateKey:
     """Parse a key that this module created. Raises InvalidValue."""
     try:
         key = serialization.load_pem_private_key(key_pem, None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise InvalidValue("key", source, "is not an unencrypted elliptic-curve key")
@@ -299,7 +299,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     """Return whether `issuer` signed `certificate`."""
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
@@ -343,7 +343,7 @@ def key_type(certificate: x509.Certificate) -> str:
     """Return the type of the certificate's key, such as "RSA", "P-256" or "Ed25519"."""
     try:
         key = certificate.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return "unknown"
     if isinstance(key, ec.EllipticCurvePublicKey):
         name = key.curve.name

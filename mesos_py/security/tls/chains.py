@@ -148,7 +148,7 @@ def _latest_first(found: Iterable[x509.Certificate]) -> list[x509.Certificate]:
 def _is_ca(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return False
 
 
@@ -158,6 +158,6 @@ def _key_of(certificate: x509.Certificate) -> bytes:
         content = certificate.subject.public_bytes() + certificate.public_key().public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         content = certificate.tbs_certificate_bytes
     return hashlib.sha256(content).digest()

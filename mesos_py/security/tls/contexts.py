@@ -140,7 +140,7 @@ class Tls:
                 # certificate. Trust that certificate, because another authority may have issued it.
                 verifier.load_verify_locations(cadata=self.cert.decode("ascii"))
                 _present_certificate(self._context(ssl.PROTOCOL_TLS_CLIENT), verifier)
-        except (OSError, ValueError, InvalidValue):
+        except OSError, ValueError, InvalidValue:
             return False
         authorities: list[dict[str, Any]] = verifier.get_ca_certs()
         checked = len(authorities) + (self.cert is not None)

@@ -77,7 +77,7 @@ class TlsListener:
         for _ in range(_ACCEPT_BATCH):
             try:
                 connection, peer = self._socket.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError as error:
                 # Usually out of descriptors. The socket stays readable, so pause.

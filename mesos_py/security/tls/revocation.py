@@ -72,7 +72,7 @@ def parse_revocations(
     try:
         found = [x509.load_pem_x509_crl(_BEGIN + block) for block in pem.split(_BEGIN)[1:]]
         lists = [_summarize(each) for each in found]
-    except (ValueError, x509.InvalidVersion, x509.DuplicateExtension):
+    except ValueError, x509.InvalidVersion, x509.DuplicateExtension:
         lists = []
     if not lists:
         raise InvalidValue(field, source, "is not a PEM certificate revocation list")

@@ -228,7 +228,7 @@ async def test_symlinks_planted_by_a_task_are_never_followed(master, agent, read
         for path in ("race", "swap/canary"):
             try:
                 assert await reader.read("t", path) in (b"mine\n", b"")
-            except (Refused, NotFound):
+            except Refused, NotFound:
                 continue
     assert canary.read_text() == "secret"
     master.kill("t", 0)

@@ -447,7 +447,7 @@ def all_end(shared, specs, threads, errors):
         for job_id in ids - views.keys():
             try:
                 views[job_id] = shared.tracker.client.view(job_id)
-            except (NotFound, Conflict):
+            except NotFound, Conflict:
                 continue
         ended = len(views) == len(ids) and all(view.ended_s for view in views.values())
         if ended or errors:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from agent.core.state.volume_mounts import VolumeKey, VolumeStorage
 from mesos_py.errors import Unavailable
@@ -73,10 +72,7 @@ class RecordingStorage:
         self.done += [f"{what} {each.role} {each.volume_id}" for each in volumes]
 
 
-H = TypeVar("H", pb.TaskInfo, pb.ExecutorInfo)
-
-
-def using(holder: H, resources: Resources) -> H:
+def using[H: (pb.TaskInfo, pb.ExecutorInfo)](holder: H, resources: Resources) -> H:
     """Add resources to a task or executor and return it."""
     holder.resources.extend(resources.to_proto())
     return holder

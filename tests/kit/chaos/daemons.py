@@ -10,7 +10,7 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from agent.checkpoint import store
 from agent.core.recovery import agent_record
@@ -170,7 +170,7 @@ class ZooKeeperDaemon:
             self.server.cont()
 
 
-AnyDaemon: TypeAlias = HostDaemon | ZooKeeperDaemon
+type AnyDaemon = HostDaemon | ZooKeeperDaemon
 
 
 class Disk:

@@ -12,14 +12,14 @@ import signal
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 import psutil
 
 from tests.kit.chaos.cluster import ChaosCluster
 from tests.kit.chaos.wires import Drop, both_ways, lossy, one_way
 
-Names: TypeAlias = tuple[str, ...]
+type Names = tuple[str, ...]
 
 
 # A placeholder for the master that leads when the fault begins.

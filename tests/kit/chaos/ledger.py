@@ -11,9 +11,9 @@ import os
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
-Entry: TypeAlias = dict[str, Any]
+type Entry = dict[str, Any]
 
 
 def boottime_s() -> float:

@@ -3,7 +3,7 @@
 import warnings
 
 with warnings.catch_warnings():
-    # mrjob imports `pipes`, which is deprecated in Python 3.11.
+    # mrjob imports `pipes`, whose backport warns that it is deprecated.
     warnings.simplefilter("ignore", DeprecationWarning)
     from mrjob.hadoop import _HADOOP_STREAMING_JAR_RE as STREAMING_JAR
     from mrjob.logs.errors import _pick_error as pick_error

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeVar
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -17,7 +17,7 @@ from mesos_py.base.descriptors import is_repeated
 
 M = TypeVar("M", bound=Message)
 # The type stubs have two descriptor classes with no common set of fields.
-Field: TypeAlias = Any
+type Field = Any
 
 WORDS: Final = (
     *("", "x", "true", "exit 3", "cpus", "mem", "ports", "*", "a/b", "..", ".", "-x", "a b"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Callable, Iterator
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Final, Self
 
 import grpc
 
@@ -25,15 +25,12 @@ from mesos_py.v1.types_pb2 import (
 )
 from tests.kit.recorder import TIMEOUT_S, Recorder
 
-Batch = TypeVar("Batch")
-Event = TypeVar("Event")
-
 
 class _End:
     """A sentinel that marks the end of a stream."""
 
 
-class RawStream(Generic[Batch, Event]):
+class RawStream[Batch, Event]:
     """A stream of batches that records every event it receives."""
 
     def __init__(self, address: str, method: Callable[[grpc.Channel], Any]) -> None:

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import count
-from typing import Any, TypeAlias
+from typing import Any
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.engine import Engine
@@ -27,7 +27,7 @@ from mesos_py.model.task_units import UnitLabels, is_preemptible
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import AllocatorHarness, BookedCluster
 
-MakesAllocator: TypeAlias = Callable[[AllocatorOptions], Allocator]
+type MakesAllocator = Callable[[AllocatorOptions], Allocator]
 
 
 def need(text: str, times: int = 1, role: str = "*", agent: str = "", **more: Any) -> Need:

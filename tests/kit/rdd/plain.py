@@ -49,7 +49,7 @@ class PlainRunner:
 
     # ---- Runner ----------------------------------------------------------------------------
 
-    def run(self, job: Job) -> Generator[Result, None, None]:
+    def run(self, job: Job) -> Generator[Result]:
         self.jobs.append(job)
         shipped = _shipped(StageWork(job.node, function=job.function))
         for stage, node in enumerate(self._before(job.node, set())):

@@ -38,7 +38,7 @@ def unpacked(data: bytes, name: str) -> None:
         assert form is not None
         try:
             unpack(io.BytesIO(data), form, [name], Tree(fd, 1 << 20), lambda *_: None)
-        except (UnsafeEntry, LimitExceeded, BadArchive, OSError):
+        except UnsafeEntry, LimitExceeded, BadArchive, OSError:
             pass
         finally:
             os.close(fd)

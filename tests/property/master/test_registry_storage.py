@@ -132,7 +132,7 @@ class Run:
     async def write_late(self, storage: OnFake) -> None:
         try:
             await storage.write([{"agent/1": b"late"}])
-        except (Superseded, Died, InternalError):
+        except Superseded, Died, InternalError:
             return
         raise AssertionError("an older leadership has written")
 

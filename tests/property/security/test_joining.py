@@ -94,7 +94,7 @@ class Run:
             request = requests.verify(body)
             approval = signer.approve(request)
             chain = signer.sign(request.key, approval.principal, request.host, approval.membership)
-        except (Refused, Unavailable):
+        except Refused, Unavailable:
             assert not is_allowed, "wrongly refused"
         else:
             assert is_allowed, "wrongly signed"

@@ -110,7 +110,7 @@ class LoginRun(Run):
         try:
             caller = self.guard.caller(Realm.AGENTS, None, sender.chain, "")
             self.install(vouching.accept(caller, report, self.keeper.revision.accounts))
-        except (Unauthenticated, Forbidden):
+        except Unauthenticated, Forbidden:
             assert not is_allowed, "wrongly refused"
             return False
         assert is_allowed, "wrongly signed"

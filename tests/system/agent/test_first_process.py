@@ -36,7 +36,7 @@ def zombies_below(pid: int) -> list[int]:
         try:
             state = Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()[0]
             found += [child] if state == "Z" else zombies_below(child)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue  # already exited and reaped
     return found
 

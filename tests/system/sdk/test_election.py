@@ -446,7 +446,7 @@ async def test_disconnected_detector_keeps_the_leader_for_one_session_timeout(zk
         assert time.monotonic() - cut_s >= SESSION_S
         proxy.restore()
         assert await anext(watch) == address
-        await cast(AsyncGenerator[object, None], watch).aclose()
+        await cast(AsyncGenerator[object], watch).aclose()
 
 
 def detecting(url: str) -> ZooKeeperDetector:

@@ -101,7 +101,7 @@ async def _read_while_answered(admin: KazooClient, path: str) -> int:
     while True:
         try:
             admin.exists_async(path).get(timeout=1)
-        except (KazooException, admin.handler.timeout_exception):
+        except KazooException, admin.handler.timeout_exception:
             return reads
         reads += 1
         await asyncio.sleep(0.05)

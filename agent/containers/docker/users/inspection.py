@@ -77,7 +77,7 @@ async def inspect_user(
 async def _is_writable(engine: Engine, docker_id: str, path: str, user: Identity) -> bool:
     try:
         entry, _ = await _first_entry(engine, docker_id, path, 0)
-    except (EngineRejected, InvalidValue):
+    except EngineRejected, InvalidValue:
         return False
     return entry.isdir() and user.may(os.W_OK | os.X_OK, entry.mode, entry.uid, entry.gid)
 

@@ -6,14 +6,11 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from agent.containers.images.store.core.references import Reference
 from agent.sharing.requester import Requester
 from agent.sharing.slots import FairSlots
-
-T = TypeVar("T")
 
 
 class Slots:
@@ -80,7 +77,7 @@ async def _run_until(condition: str, work: tuple[Awaitable[object], ...]) -> Non
         await uninterrupted(asyncio.gather(*tasks, return_exceptions=True))
 
 
-async def uninterrupted(work: Awaitable[T]) -> T:
+async def uninterrupted[T](work: Awaitable[T]) -> T:
     """Await `work`, and defer the caller's cancellation until it has finished."""
     future = asyncio.ensure_future(work)
     cancelled = None
@@ -95,7 +92,7 @@ async def uninterrupted(work: Awaitable[T]) -> T:
     return future.result()
 
 
-async def in_thread(function: Callable[..., T], *arguments: object) -> T:
+async def in_thread[T](function: Callable[..., T], *arguments: object) -> T:
     """Run a blocking function in a new thread, and defer cancellation until it returns.
 
     Otherwise, the caller's cleanup could race with the function. The default thread pool is left

@@ -193,7 +193,7 @@ def disk_usage(path: Path) -> int:
     try:
         with _opened(path, os.O_NOFOLLOW) as fd:
             return measure_tree(fd).bytes
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return 0
 
 

@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from mesos_py.errors import Unavailable
-
-T = TypeVar("T")
 
 DELAYS_S: Final = (0.5, 2.0)
 # skopeo reports errors only as text.
@@ -19,7 +17,7 @@ _PERMANENT: Final = re.compile(
 )
 
 
-async def with_retries(request: Callable[[], Awaitable[T]]) -> T:
+async def with_retries[T](request: Callable[[], Awaitable[T]]) -> T:
     """Repeat a request that raises Unavailable, unless the error is known to be permanent."""
     for delay_s in DELAYS_S:
         try:

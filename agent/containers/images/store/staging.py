@@ -10,7 +10,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from agent.containers.images.store.cache import Cache
 from agent.containers.images.store.concurrency import in_thread, watched
@@ -27,7 +27,7 @@ _EXPANSION: Final = 3
 
 # A callback that frees space outside the store. It takes the tenant, the pull's size, and a
 # function that returns the bytes still missing.
-MakeRoom: TypeAlias = Callable[[str, int, Callable[[], int]], Awaitable[None]]
+type MakeRoom = Callable[[str, int, Callable[[], int]], Awaitable[None]]
 
 
 class Displaced(OSError):

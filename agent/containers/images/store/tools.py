@@ -102,7 +102,7 @@ class Tools:
         try:
             policy = json.loads((own if own.exists() else _POLICY).read_bytes())
             scopes = [policy["default"], *policy.get("transports", {}).get("docker", {}).values()]
-        except (OSError, ValueError, LookupError, TypeError, AttributeError):
+        except OSError, ValueError, LookupError, TypeError, AttributeError:
             return False  # Let skopeo check the policy and report the error.
         return all(each == [{"type": "insecureAcceptAnything"}] for each in scopes)
 

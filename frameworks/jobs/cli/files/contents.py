@@ -7,7 +7,7 @@ import hashlib
 import stat
 import tarfile
 from pathlib import PurePosixPath
-from typing import IO, Final, NamedTuple, TypeAlias
+from typing import IO, Final, NamedTuple
 
 from frameworks.jobs.cli.diffs import unified
 from frameworks.jobs.core.spec.files import path_of
@@ -29,7 +29,7 @@ class Member(NamedTuple):
     size: int
 
 
-Contents: TypeAlias = dict[str, Member]
+type Contents = dict[str, Member]
 
 
 def read(archive: IO[bytes]) -> Contents:

@@ -71,7 +71,7 @@ def submit(
     request_id = secrets.token_hex(8) if request_id is None else request_id
     try:
         receipt = client.submit(file, after=parents, request_id=request_id, **controls)
-    except (Unavailable, KeyboardInterrupt):
+    except Unavailable, KeyboardInterrupt:
         display.say(f"to try again without submitting twice, pass --request-id {request_id}")
         raise
     if not session.as_json:

@@ -160,7 +160,7 @@ def _registry_config(secrets: Mapping[str, object], spec: JobSpec, stored: str) 
         return stored
     try:
         config = json.loads(given) if isinstance(given, str) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         config = None
     auths = config.get("auths") if isinstance(config, dict) else None
     if not isinstance(auths, dict) or not any(auths.values()):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from frameworks.jobs.core.api import (
     access,
@@ -38,8 +38,8 @@ from mesos_py.security.caller import UNRESTRICTED, Caller
 
 MAX_REQUEST_IDS: Final = changes.MAX_REQUEST_IDS
 
-_Change: TypeAlias = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
-_Read: TypeAlias = Callable[[State, Caller, Mapping[str, str]], Json | list[Json]]
+type _Change = Callable[[State, Caller, Job, Mapping[str, Any]], Outcome]
+type _Read = Callable[[State, Caller, Mapping[str, str]], Json | list[Json]]
 _JOB_READS: Final = ("", "history", "export")
 _FOR_MASTER: Final = {"/queue": queue.listing, "/jobs:metrics": listing.for_metrics}
 _OPEN_TO_OWNER: Final = (("GET", ""), ("POST", "stop"), ("DELETE", ""))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from itertools import pairwise
-from typing import Any, TypeAlias
+from typing import Any
 
 from frameworks.jobs.core.api import definitions, waits
 from frameworks.jobs.core.control import attempts, dependencies, triggers
@@ -14,7 +14,7 @@ from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Versio
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.templates import refreshes
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 
 def summary(s: State, job: Job) -> Json:

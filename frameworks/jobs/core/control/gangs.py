@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from frameworks.jobs.core.control import attempts
 from frameworks.jobs.core.state import results
@@ -34,7 +34,7 @@ from mesos_py.v1.types_pb2 import TaskStatus
 UNREACHABLE: Final = TaskStatus(state=TASK_UNREACHABLE)
 _DRAINED: Final = TaskStatus(state=TASK_KILLED, reason=TaskStatus.REASON_AGENT_DRAINING)
 # A function that returns whether a gang would fit on the reachable agents if they were idle.
-CouldFit: TypeAlias = Callable[[State, Job, Version], bool]
+type CouldFit = Callable[[State, Job, Version], bool]
 
 
 def run_of(job: Job, attempt: Attempt) -> Run | None:

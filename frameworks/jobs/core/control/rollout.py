@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from frameworks.jobs.core.control import attempts, evictions, rights, successors
 from frameworks.jobs.core.spec.job import SERVICE
@@ -28,7 +28,7 @@ from mesos_py.resources.usable import usable
 
 NO_AGENT: Final = "no agent that matches the new version is large enough for it"
 # A function that returns whether an instance could be placed now if the given attempt had ended.
-HasRoom: TypeAlias = Callable[[State, Job, Version, Slot, Attempt], bool]
+type HasRoom = Callable[[State, Job, Version, Slot, Attempt], bool]
 
 
 class Rollout:

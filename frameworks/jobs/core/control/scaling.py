@@ -15,7 +15,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from frameworks.jobs.core.control import attempts, rollbacks
 from frameworks.jobs.core.spec import JobSpec
@@ -25,7 +25,7 @@ from frameworks.jobs.core.state.state import State
 
 # A function that returns which of the given attempts to stop first to free resources for a waiting
 # instance.
-FindBlocker: TypeAlias = Callable[[State, Job, Want, list[Attempt]], Attempt | None]
+type FindBlocker = Callable[[State, Job, Want, list[Attempt]], Attempt | None]
 
 # How long a new instance waits for resources before the scheduler stops a surplus old instance to
 # free some. The delay lets recently freed resources appear in the cell state.

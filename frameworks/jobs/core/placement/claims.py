@@ -18,7 +18,7 @@ from __future__ import annotations
 import copy
 import math
 from collections.abc import Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks
 from frameworks.jobs.core.placement import demand, gangs, homes, volumes
@@ -50,7 +50,7 @@ FIRST_PROBE_S: Final = 300.0
 
 # The number of instances that each agent may take, by agent ID. None allows any agent with enough
 # free resources.
-_Scope: TypeAlias = Mapping[str, int] | None
+type _Scope = Mapping[str, int] | None
 
 
 def place(s: State, job: Job) -> None:

@@ -125,7 +125,7 @@ def _zone(value: object) -> ZoneInfo:
         # Refuse "localtime", because the masters may be in different time zones.
         if name != "localtime":
             return ZoneInfo(name)
-    except (KeyError, ValueError, OSError, TypeError):
+    except KeyError, ValueError, OSError, TypeError:
         pass
     raise InvalidValue("schedule.timezone", value, "must be a time zone such as Europe/Paris")
 

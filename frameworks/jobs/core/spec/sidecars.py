@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from frameworks.common import job_fields
 from mesos_py.config import fields
 from mesos_py.model.sidecars import MAX_ENTRIES, check_before, check_names
 from mesos_py.model.stopping import stop_signal_name
 
-_ParseEnv: TypeAlias = Callable[[str, object], Mapping[str, str]]
+type _ParseEnv = Callable[[str, object], Mapping[str, str]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,13 +13,13 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from fractions import Fraction
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from frameworks.jobs.core.spec import cron_spellings
 from mesos_py.config import fields, types
 from mesos_py.errors import InvalidValue
 
-_Rule: TypeAlias = Callable[[object], object]
+type _Rule = Callable[[object], object]
 
 _NUMBER: Final = r"(?:[0-9]{1,15}(?:\.[0-9]{1,15})?|\.[0-9]{1,15})"
 _CLOCK: Final = re.compile(r"(?:([0-9]{1,4})-)?([0-9]{1,6}):([0-5][0-9]):([0-5][0-9])")

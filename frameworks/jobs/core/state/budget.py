@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
 
 
-class Budget(Generic[K]):
+class Budget[K]:
     """The storage bytes charged for each key, grouped by owner and ordered oldest first."""
 
     def __init__(self) -> None:

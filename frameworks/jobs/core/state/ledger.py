@@ -185,6 +185,6 @@ def _load(records: Mapping[str, bytes]) -> dict[int, Submission]:
                 found[int(number)].results[int(index)] = Result(**values)
             else:
                 found[int(number)] = Submission(**values)
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise InvalidValue("registry", key, "is not a valid submission record") from None
     return found

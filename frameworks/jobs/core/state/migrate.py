@@ -15,12 +15,12 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from frameworks.jobs.core.state import store
 from mesos_py.errors import InvalidValue
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 _RESULT: Final = re.compile(rf"{store.SUBMISSIONS}record/\d+/\d+")
 # What the Marathon API reported for an app whose job had no `backoff`.

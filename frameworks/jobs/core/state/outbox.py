@@ -62,7 +62,7 @@ class Outbox:
         for key in sorted(key for key in records if key.startswith(store.NOTIFICATION)):
             try:
                 self._pending.append(Notification(**json.loads(records[key])))
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 raise InvalidValue("registry", key, "is not a valid notification") from None
 
     def add(self, new: Notification, now_s: float, *, is_warning: bool) -> str:

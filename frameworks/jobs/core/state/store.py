@@ -7,7 +7,7 @@ import json
 from collections import Counter
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
 from mesos_py.errors import InvalidValue
@@ -32,8 +32,8 @@ _WRITE_BYTES: Final = 256 * 1024
 # Limits the keys per write, because the ZooKeeper store may rewrite a whole bucket for each key.
 _WRITE_KEYS: Final = 32
 
-Part: TypeAlias = Version | Run | Attempt | Retry | Update
-Write: TypeAlias = dict[str, bytes | None]
+type Part = Version | Run | Attempt | Retry | Update
+type Write = dict[str, bytes | None]
 
 
 def key_of(job: Job, part: Part | None = None) -> str:
@@ -91,7 +91,7 @@ def load_jobs(records: Mapping[str, bytes]) -> list[Job]:
                 _add_part(jobs[job_id], path[0], values)
             else:
                 jobs[job_id] = Job(**values)
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise InvalidValue("registry", key, "is not a valid job record") from None
     return list(jobs.values())
 

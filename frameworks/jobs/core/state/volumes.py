@@ -73,7 +73,7 @@ class Locations:
         for key in sorted(key for key in records if key.startswith(VOLUME)):
             try:
                 self._add(Location(**json.loads(records[key])))
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 raise InvalidValue("registry", key, "is not a valid volume record") from None
 
     def __iter__(self) -> Iterator[Location]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.state import State
@@ -34,7 +34,7 @@ _STATUS: Final = "status status[]"
 _KILL: Final = "force scale wipe"
 
 # Maps each HTTP method to its handler and the space-separated names of its query parameters.
-_Route: TypeAlias = dict[str, tuple[Callable[..., Response | Json], str]]
+type _Route = dict[str, tuple[Callable[..., Response | Json], str]]
 
 
 class Adapter:

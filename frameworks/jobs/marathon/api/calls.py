@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from frameworks.jobs.core.api import access
 from frameworks.jobs.core.scheduler import JobScheduler
@@ -22,7 +22,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.v1.jobs_pb2 import Response
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 MAX_DETAILS: Final = 100
 # Only jobs with such names are shown as apps. A single other name would make Marathon's Python

@@ -20,7 +20,7 @@ def create(call: Call) -> Response:
     batch.put(name, given)
     batch.check()
     response, (job,) = _created(batch.commit(), name), batch.jobs
-    app = definitions.describe(job, job.current) | apps.status(job) | {"tasks": []}
+    app: dict[str, Any] = definitions.describe(job, job.current) | apps.status(job) | {"tasks": []}
     response.body = encode(app).encode()
     return response
 

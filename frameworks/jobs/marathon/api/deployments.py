@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterable, Sequence
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from frameworks.jobs.core.control.compat_env import timestamp
 from frameworks.jobs.core.state.records import Job, Version
@@ -19,7 +19,7 @@ _SCALE: Final = "ScaleApplication"
 # Deletions come before the other steps of a deployment.
 STOP_STEP: Final = -1
 
-Phase: TypeAlias = Literal["running", "failing", "succeeded", "abandoned"]
+type Phase = Literal["running", "failing", "succeeded", "abandoned"]
 _PHASES: Final[dict[str, Phase]] = {
     "complete": "succeeded",
     # A failed update keeps trying the new version, so its deployment may still succeed.

@@ -98,7 +98,7 @@ class GroupStore:
         for key in sorted(key for key in stored if key.startswith(PREFIX)):
             try:
                 self.records[key] = Record(**json.loads(stored[key]))
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 raise InvalidValue("registry", key, "is not a valid group record") from None
 
     def current(self) -> dict[str, Record]:

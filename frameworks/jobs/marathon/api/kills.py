@@ -5,7 +5,7 @@ A task is removed from service discovery, and is killed after its job's `drain` 
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from frameworks.jobs.core.control import attempts, scaling
 from frameworks.jobs.core.state.records import Attempt, Job
@@ -18,7 +18,7 @@ from mesos_py.model.job_requests import json_response
 from mesos_py.v1.jobs_pb2 import Response
 
 MAX_IDS: Final = 10_000
-_Victims: TypeAlias = dict[Job, list[Attempt]]
+type _Victims = dict[Job, list[Attempt]]
 
 
 def kill_all(call: Call, name: str) -> Response:

@@ -9,17 +9,17 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from frameworks.jobs.marathon.convert.report import HIDDEN, Report
 from mesos_py.base.spelling import did_you_mean
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, shortened
 
-Json: TypeAlias = dict[str, Any]
-Reader: TypeAlias = Callable[[str, Any, Report], Any]
+type Json = dict[str, Any]
+type Reader = Callable[[str, Any, Report], Any]
 # Maps each field name to its reader, or to a (reader, default) pair.
-Table: TypeAlias = Mapping[str, Reader | tuple[Reader, object]]
+type Table = Mapping[str, Reader | tuple[Reader, object]]
 
 MAX_INT: Final = 2**31 - 1
 MAX_ENTRIES: Final = 1000

@@ -98,7 +98,7 @@ class LineReader:
         try:
             for piece in self._pieces:
                 self._copy(piece, fd, on_bytes)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             self._stopped = True
 
     def blocks(self) -> Generator[bytes]:

@@ -10,15 +10,13 @@ from __future__ import annotations
 import fnmatch
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from frameworks.common.hadoop_files import MAX_ALTERNATIVES, is_hidden
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import codecs, files
 from frameworks.mapreduce.data.files import Entry, FileSystem
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
-
-T = TypeVar("T")
 
 FIELD: Final = "input"
 _MAX_DEPTH: Final = 100
@@ -163,13 +161,13 @@ class _Finder:
         return self._listed[key]
 
 
-def _query(name: str, query: Callable[[], T]) -> T | None:
+def _query[T](name: str, query: Callable[[], T]) -> T | None:
     """Run a file system query, returning None for a missing path. Raises InvalidValue."""
     try:
         return query()
     except MesosPyError:
         raise
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except Exception as error:
         # Each fsspec backend has its own exception types.

@@ -169,7 +169,7 @@ def _reason(status: int, data: bytes) -> str:
     try:
         remote_error = msgspec.json.decode(data)["RemoteException"]
         return f"{status} {remote_error['exception']}: {remote_error['message']}"
-    except (msgspec.MsgspecError, LookupError, TypeError):
+    except msgspec.MsgspecError, LookupError, TypeError:
         return f"the server returned HTTP {status}"
 
 

@@ -130,7 +130,7 @@ class Shuffle:
                 self._updates += 1
                 self._changed.notify_all()
 
-    def run(self) -> Generator[bytes, None, None]:
+    def run(self) -> Generator[bytes]:
         """Fetch all segments, then yield blocks of sorted lines.
 
         Close the generator if it is not exhausted. Raises OSError, Unavailable if closed by another

@@ -119,7 +119,7 @@ class Merge:
         wanted = order(merged, groups)
         yield from gather_groups(merged, wanted, groups[wanted])
 
-    def _large(self, partition: int) -> Generator[bytes, None, None]:
+    def _large(self, partition: int) -> Generator[bytes]:
         paths: list[Path] = []
         try:
             for number, file in enumerate(self._files):

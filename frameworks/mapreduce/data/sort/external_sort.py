@@ -61,14 +61,14 @@ class Sorter:
                 self.spilled_bytes += len(block)
                 self.spilled_records += count_lines(block)
 
-    def _sorted(self) -> Generator[bytes, None, None]:
+    def _sorted(self) -> Generator[bytes]:
         blocks, self._blocks = self._blocks, []
         lines = Lines.of(*blocks)
         blocks.clear()
         yield from gather(lines, order(lines))
         self._cost = 0
 
-    def result(self) -> Generator[bytes, None, None]:
+    def result(self) -> Generator[bytes]:
         """Yield all lines in sorted blocks. Raises OSError.
 
         Call this once, after adding all input, and close the generator if it is not exhausted.

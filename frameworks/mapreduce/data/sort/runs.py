@@ -16,9 +16,7 @@ _MERGE_FACTOR: Final = 256
 _MIN_MEMORY: Final = 1 << 20
 
 
-def merge(
-    paths: Iterable[Path], directory: Path, memory_bytes: int
-) -> Generator[bytes, None, None]:
+def merge(paths: Iterable[Path], directory: Path, memory_bytes: int) -> Generator[bytes]:
     """Merge sorted files and yield blocks of lines, using `directory` for temporary files.
 
     Close the generator if it is not exhausted. Raises OSError if a file or the sort program is

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 RESEND_S: Final = 2.0
 TASK_PREFIX: Final = "clean_"
 
 
 # (agent id, worker id)
-WorkerKey: TypeAlias = tuple[str, str]
+type WorkerKey = tuple[str, str]
 
 
 @dataclass(slots=True)

@@ -102,7 +102,7 @@ class StateDirectory:
         """Return a file's contents. Raises NotFound."""
         try:
             found: bytes = self._fs.cat_file(self._path(name))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             raise NotFound("file", self.url_of(name), "does not exist") from None
         return found
 
@@ -111,7 +111,7 @@ class StateDirectory:
         path = self._path(directory) if directory else self._root
         try:
             found = files.listing(self._fs, path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
         return [one.name for one in found if not one.name.startswith(".")]
 

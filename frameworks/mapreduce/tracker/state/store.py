@@ -18,7 +18,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from google.protobuf.message import DecodeError
@@ -262,7 +262,7 @@ class Store:
 
 # --- Journal encoding ----------------------------------------------------------------------------
 
-JournalRecord: TypeAlias = Record | Cleaned | WorkerKept
+type JournalRecord = Record | Cleaned | WorkerKept
 
 
 def encode_entries(lines: Iterable[JournalRecord]) -> list[Entry]:

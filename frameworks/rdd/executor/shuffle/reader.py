@@ -133,7 +133,7 @@ def _fetch_error(output: MapOutput, reason: str, *, of_host: bool = False) -> Fe
 class _Stream:
     """A file-like reader over a generator of byte blocks."""
 
-    def __init__(self, blocks: Generator[bytes, None, None]) -> None:
+    def __init__(self, blocks: Generator[bytes]) -> None:
         self._blocks = blocks
         self._left = b""
 

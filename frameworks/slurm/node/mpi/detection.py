@@ -54,7 +54,7 @@ def _output(argv: list[str], variables: Variables) -> str:
         done = subprocess.run(
             argv, env=variables, input=b"", capture_output=True, timeout=_TIMEOUT_S, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return os.fsdecode(done.stdout)
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.cli import queue_text
@@ -26,7 +26,7 @@ from mesos_py.streams.relay import Relay
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.transfer_pb2 import RelayRequest
 
-Record: TypeAlias = op.Response.GetAgents.Agent
+type Record = op.Response.GetAgents.Agent
 
 MAX_PARALLEL: Final = 64
 # The leader calls agents to answer GET_USAGE. These constants mirror its maximum timeout per agent,
@@ -108,7 +108,7 @@ class Survey:
             return self._where
         try:
             return sorted(set(asyncio.run(_candidates(self._where, self._timeout_s))))
-        except (TimeoutError, MesosPyError):
+        except TimeoutError, MesosPyError:
             found.gaps.append(Unknown("ZooKeeper did not list the masters"))
             return ()
 

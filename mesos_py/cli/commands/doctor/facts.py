@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.election.zookeeper.members import Member
@@ -21,7 +21,7 @@ class Unknown:
 
 
 # Unlabelled metrics by name, without the daemon's prefix.
-Values: TypeAlias = Mapping[str, float] | Unknown
+type Values = Mapping[str, float] | Unknown
 
 
 class Offset(NamedTuple):

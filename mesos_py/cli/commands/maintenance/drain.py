@@ -146,7 +146,7 @@ def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:
         try:
             remaining = blocker()
             unreachable_since_s = None
-        except (MasterUnreachable, NotLeader, Unavailable):
+        except MasterUnreachable, NotLeader, Unavailable:
             now_s = time.monotonic()
             unreachable_since_s = now_s if unreachable_since_s is None else unreachable_since_s
             if now_s - unreachable_since_s > _MASTER_TIMEOUT_S:

@@ -105,7 +105,7 @@ def when(text: str | None, now: float, field: str = "start") -> float:
             start_s = now + float(duration_s.read(text[1:]))
         else:
             start_s = datetime.datetime.fromisoformat(text).timestamp()
-    except (ValueError, OverflowError, InvalidValue):
+    except ValueError, OverflowError, InvalidValue:
         raise InvalidValue(
             field, text, "must be +DURATION from now, or a time such as 2026-03-01T22:00"
         ) from None

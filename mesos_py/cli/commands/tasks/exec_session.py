@@ -70,7 +70,7 @@ class Input:
         self._size = size
         self._wakeup.set()
 
-    async def pieces(self) -> AsyncGenerator[ProcessIO, None]:
+    async def pieces(self) -> AsyncGenerator[ProcessIO]:
         """Yield stdin data, resize and heartbeat messages.
 
         With a terminal, the stream stays open after end of file to carry resizes.
@@ -285,7 +285,7 @@ class Agent:
         return f"{self._scheme}://{self._address}{PATH}"
 
 
-async def _records(container_id: pb.ContainerID, given: Input) -> AsyncGenerator[bytes, None]:
+async def _records(container_id: pb.ContainerID, given: Input) -> AsyncGenerator[bytes]:
     call = Call(type=Call.ATTACH_CONTAINER_INPUT)
     call.attach_container_input.type = Call.AttachContainerInput.CONTAINER_ID
     call.attach_container_input.container_id.CopyFrom(container_id)

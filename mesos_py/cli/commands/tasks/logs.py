@@ -117,7 +117,7 @@ def _read(
             for part in client.read_log(*ids, name, offset=offset, follow=follow):
                 offset = part.offset + len(part.data)
                 yield part
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             if not (follow and await_agent(client, task)):
                 raise
         else:

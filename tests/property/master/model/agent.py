@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from mesos_py.model.task_states import (
     TASK_DROPPED,
@@ -31,8 +31,8 @@ from tests.property.master.model.net import Net, Stream
 
 Call = agent_pb2.Call
 Event = agent_pb2.Event
-Key: TypeAlias = tuple[str, str]  # (framework_id, task_id or executor_id)
-State: TypeAlias = TaskState.ValueType
+type Key = tuple[str, str]  # (framework_id, task_id or executor_id)
+type State = TaskState.ValueType
 
 LIE: Final = "a lie"
 

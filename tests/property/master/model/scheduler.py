@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from mesos_py.errors import InvalidResources
 from mesos_py.model.task_states import (
@@ -34,7 +34,7 @@ from tests.property.master.model.net import Net, Stream
 
 Call = sched.Call
 Event = sched.Event
-State: TypeAlias = TaskState.ValueType
+type State = TaskState.ValueType
 
 _RANK = {TASK_STAGING: 0, TASK_STARTING: 1, TASK_RUNNING: 2, TASK_KILLING: 3}
 _ABSENT = frozenset({TASK_GONE, TASK_LOST, TASK_UNKNOWN, TASK_UNREACHABLE})

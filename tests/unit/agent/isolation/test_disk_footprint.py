@@ -77,7 +77,7 @@ def test_unlinked_or_temporary_file_counts_once(tmp_path, code):
 @pytest.mark.parametrize(
     "code",
     [
-        "filled(os.memfd_create('f'))",
+        "filled(ctypes.CDLL(None).memfd_create(b'f', 0))",
         "kept = mmap.mmap(-1, 1 << 20); kept.read()",
         "deleted('../library', os.O_RDONLY)",
         "kept = mapped(deleted('../library', os.O_RDONLY), mmap.ACCESS_COPY)",

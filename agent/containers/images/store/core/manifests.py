@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agent.containers.images.store.core.platforms import Platform
 from agent.containers.images.store.core.references import DIGEST
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, shortened
-
-T = TypeVar("T")
 
 MAX_LAYERS: Final = 500
 _MAX_CONFIG_BYTES: Final = 4 * 2**20
@@ -201,7 +199,7 @@ def _string(name: str, value: object) -> str:
     return text
 
 
-def _typed(name: str, value: object, kind: type[T]) -> T:
+def _typed[T](name: str, value: object, kind: type[T]) -> T:
     if value is None:
         return kind()
     if not isinstance(value, kind):

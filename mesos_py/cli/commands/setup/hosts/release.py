@@ -65,7 +65,7 @@ def parse(data: str | bytes, source: str) -> Release:
         texts = content["version"], content["build"], content["machine"]
         if _NAME.fullmatch((found := Release(*texts, int(content["built_s"]))).name):
             return found
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         pass
     raise InvalidValue("archive", source, f"has an invalid {MANIFEST}")
 
@@ -87,7 +87,7 @@ def locate(archive: Path | None) -> tuple[Release, Path]:
             for member in tar.getmembers():
                 if member.name.partition("/")[2] == MANIFEST and (file := tar.extractfile(member)):
                     return parse(file.read(), str(archive)), archive
-    except (tarfile.TarError, EOFError, zlib.error):
+    except tarfile.TarError, EOFError, zlib.error:
         pass
     raise InvalidValue("--archive", str(archive), "is not a complete archive from `make dist`")
 

@@ -66,7 +66,7 @@ def test_successor_tracker_completes_the_job_after_a_crash_at_any_journal_write(
             first.wait_active(30)
             first.submit(spec)
             until(lambda: first.is_idle or first.join(0))
-        except (MesosPyError, Died):
+        except MesosPyError, Died:
             died = True
         finally:
             first.stop(end=False)

@@ -1,13 +1,13 @@
 from __future__ import annotations
 
 import io
+import tarfile
 import zipfile
 
 import pytest
 
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.mapreduce.worker.jobfiles import unpack
-from frameworks.runtime.tar import tarfile
 
 
 def test_zip_extraction_preserves_the_executable_bit(tmp_path):

@@ -20,7 +20,7 @@ def back(values: list) -> list:
 
 def same(one, other) -> bool:
     if isinstance(one, tuple):
-        return type(one) is type(other) and all(map(same, one, other))
+        return type(one) is type(other) and all(map(same, one, other, strict=False))
     if isinstance(one, numpy.ndarray):
         return (
             type(one) is type(other)
@@ -37,13 +37,13 @@ def same(one, other) -> bool:
 def test_arrays_of_the_same_dtype_and_shape_are_packed_together(dtype, shape):
     values = [numpy.full(shape, n).astype(dtype) for n in range(10)]
     assert type(array_packing.pack(values)) is Rows
-    assert all(map(same, values, back(values)))
+    assert all(map(same, values, back(values), strict=False))
 
 
 def test_arrays_in_tuples_are_packed_by_column():
     values = [(n, numpy.full(3, n), "x", numpy.full(2, float(n))) for n in range(10)]
     assert type(array_packing.pack(values)) is Columns
-    assert all(map(same, values, back(values)))
+    assert all(map(same, values, back(values), strict=False))
 
 
 def test_unpickled_arrays_are_independent_copies():
