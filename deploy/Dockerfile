@@ -3,14 +3,14 @@
 #   docker build -f deploy/Dockerfile -t mesos-py .
 #   docker run ... mesos-py master --zk zk://zk1,zk2,zk3/mesos
 #
-# The base image (`--build-arg BASE=...`) needs glibc and Python 3.11 or later as `python3`. If
+# The base image (`--build-arg BASE=...`) needs glibc and Python 3.14 or later as `python3`. If
 # deploy/wheels exists, packages are installed only from there, which allows offline builds:
 #
 #   pip wheel --constraint constraints.txt --wheel-dir deploy/wheels '.[docker]'
 #
 # For `--image-providers docker`, the base image also needs runc, skopeo, umoci and tini.
-ARG BASE=python:3.11-slim
-# For a compiled master, name an image with the same Python and a C compiler, such as python:3.11.
+ARG BASE=python:3.14-slim
+# For a compiled master, name an image with the same Python and a C compiler, such as python:3.14.
 ARG BUILD_BASE=${BASE}
 
 FROM ${BUILD_BASE} AS build

@@ -108,7 +108,7 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
       args:
-        BASE: ${BASE:-python:3.11-slim}
+        BASE: ${BASE:-python:3.14-slim}
     entrypoint: ["true"]
     network_mode: none
     healthcheck: {disable: true}

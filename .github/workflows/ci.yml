@@ -45,7 +45,7 @@ jobs:
         run: |
           apt-get update
           apt-get install -y --no-install-recommends \
-            build-essential bzip2 ca-certificates curl git procps python3 python3-venv
+            build-essential bzip2 ca-certificates curl git procps
           chmod 1777 /tmp
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
         env:
@@ -60,6 +60,12 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
+      # Tasks run as other users, who must be able to execute the interpreter.
+      - name: Install Python
+        run: |
+          version=$(cat .python-version)
+          micromamba create --yes --prefix /opt/python --override-channels --channel conda-forge "python=$version"
+          ln -s "/opt/python/bin/python$version" /usr/local/bin
       - run: ${{ matrix.command }}
       - name: Keep the release check's results and logs
         if: always() && matrix.command == 'make release-check'

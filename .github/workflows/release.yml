@@ -21,7 +21,7 @@ jobs:
         run: |
           apt-get update
           apt-get install -y --no-install-recommends \
-            build-essential bzip2 ca-certificates curl git python3 python3-venv
+            build-essential bzip2 ca-certificates curl git
         env:
           DEBIAN_FRONTEND: noninteractive
       - uses: actions/checkout@v5
@@ -31,6 +31,12 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
+      # Tasks run as other users, who must be able to execute the interpreter.
+      - name: Install Python
+        run: |
+          version=$(cat .python-version)
+          micromamba create --yes --prefix /opt/python --override-channels --channel conda-forge "python=$version"
+          ln -s "/opt/python/bin/python$version" /usr/local/bin
       - run: make dist
       - name: Build the pure wheel, which installs on every supported Python
         run: MESOS_PY_COMPILED=0 .venv/bin/python -m pip wheel --no-deps --wheel-dir dist .

@@ -24,7 +24,7 @@ _CONTENTS = (
     *("docs", "examples", "tests/kit"),
 )
 # 0.1.0 requires protobuf 7, which OR-Tools in the development environment does not allow.
-_OVERLAYS = {"0.1.0": ["protobuf==7.36.2"]}
+_OVERLAYS = {"0.1.0": ["protobuf==7.37.1"]}
 
 
 def versions_since(first: str) -> list[str]:

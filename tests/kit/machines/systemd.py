@@ -72,6 +72,9 @@ class Machine:
 
     def create(self, hosts, mounts, *, is_bare=False):
         root, version = self.root, f"python3.{sys.version_info.minor}"
+        python = Path(sys.executable).resolve()
+        if not (is_bare or python.is_relative_to("/usr/bin")):
+            mounts = {**mounts, str(python.parents[1].relative_to("/")): python.parents[1]}
         for name in (
             "usr",
             "etc/systemd/system",
@@ -111,7 +114,7 @@ class Machine:
             "units/sysinit.target": "[Unit]\nWants=systemd-journald.service\n",
             "units/basic.target": "[Unit]\nRequires=sysinit.target\nAfter=sysinit.target\n",
             "units/multi-user.target": "[Unit]\nRequires=basic.target\nAllowIsolate=yes\n",
-            "opt/mesos-py/pyvenv.cfg": "home = /usr/bin\ninclude-system-site-packages = false\n",
+            "opt/mesos-py/pyvenv.cfg": f"home = {python.parent}\ninclude-system-site-packages = false\n",
             f"opt/mesos-py/lib/{version}/site-packages/all.pth": "/opt/checkout\n/opt/packages\n",
             "opt/mesos-py/bin/mesos-py": (
                 "#!/opt/mesos-py/bin/python\nfrom mesos_py.cli.main import main\nmain()\n"
@@ -120,7 +123,7 @@ class Machine:
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).write_text(text)
         (root / "opt/mesos-py/bin/mesos-py").chmod(0o755)
-        (root / "opt/mesos-py/bin/python").symlink_to(f"/usr/bin/{version}")
+        (root / "opt/mesos-py/bin/python").symlink_to(python)
         if is_bare:
             shutil.rmtree(root / "opt")
             (root / "opt").mkdir()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from frameworks.jobs.core.api import changes
 from frameworks.jobs.core.control import attempts, rollbacks, updates
 from frameworks.jobs.core.state.records import Job, Version

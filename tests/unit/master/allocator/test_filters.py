@@ -16,7 +16,7 @@ def until(book: FilterTable, text: str, now_s: float = NOW) -> float | None:
 
 
 def test_filter_blocks_the_declined_resources_and_subsets_only():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     filters.add(book, refusal(110))
     assert until(book, "cpus:4") == 110
     assert until(book, "cpus:1") == 110
@@ -30,7 +30,7 @@ def test_decline_filter_blocks_the_same_resources_object_that_was_declined():
 
 
 def test_resources_stay_blocked_until_the_last_covering_filter_expires():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(115, "cpus:3"))
@@ -41,7 +41,7 @@ def test_resources_stay_blocked_until_the_last_covering_filter_expires():
 
 
 def test_decline_filter_covered_by_another_is_not_stored():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     filters.add(book, refusal(120, "cpus:4"))
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(110, "cpus:2"))
@@ -52,7 +52,7 @@ def test_decline_filter_covered_by_another_is_not_stored():
 
 
 def test_short_decline_filter_on_more_resources_coexists_with_a_long_one_on_fewer():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(110, "cpus:4"))
     assert until(book, "cpus:4") == 110
@@ -60,7 +60,7 @@ def test_short_decline_filter_on_more_resources_coexists_with_a_long_one_on_fewe
 
 
 def test_earliest_expiring_decline_filter_is_evicted_at_the_per_agent_limit():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     for number in range(MAX_PER_AGENT):
         assert not filters.add(book, refusal(110 + number, f"cpus:{100 - number}"))
     assert filters.add(book, refusal(500, "cpus:1"))
@@ -70,7 +70,7 @@ def test_earliest_expiring_decline_filter_is_evicted_at_the_per_agent_limit():
 
 
 def test_decline_filter_expiry_removes_only_expired_filters():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(115, "cpus:9", agent_id="b"))
@@ -85,7 +85,7 @@ def test_decline_filter_expiry_removes_only_expired_filters():
 
 
 def test_cleared_filters_and_dropped_agents_schedule_no_expiry():
-    filters, mine, yours = Filters(), FilterTable(), FilterTable()
+    filters, mine, yours = Filters(), {}, {}
     filters.add(mine, refusal(110))
     filters.add(mine, refusal(120, agent_id="b"))
     filters.add(yours, refusal(130))
@@ -98,7 +98,7 @@ def test_cleared_filters_and_dropped_agents_schedule_no_expiry():
 
 
 def test_decline_filter_added_again_after_clear_expires_only_once():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     same = refusal(110)
     filters.add(book, same)
     filters.clear(book)
@@ -108,7 +108,7 @@ def test_decline_filter_added_again_after_clear_expires_only_once():
 
 
 def test_expiry_heap_does_not_grow_with_removed_decline_filters():
-    filters, book = Filters(), FilterTable()
+    filters, book = Filters(), {}
     moment = count(1000)
     for _ in range(5000):
         filters.add(book, refusal(next(moment)))
@@ -124,7 +124,7 @@ def test_expiry_heap_does_not_grow_with_removed_decline_filters():
 
 def test_agent_index_lists_only_the_tables_that_still_have_a_filter():
     filters = Filters()
-    expired, cleared, dropped, kept = tables = [FilterTable() for _ in range(4)]
+    expired, cleared, dropped, kept = tables = [{} for _ in range(4)]
     for table in tables:
         filters.add(table, refusal(110 if table is expired else 120))
     filters.due(110)
