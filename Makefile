@@ -38,7 +38,7 @@ demo: setup-for-demo ## run an example framework and a MapReduce job on a local 
 	@$(BIN)/mesos-py local --agents 3 -- sh -ec \
 	    '$(BIN)/python -m examples.stdlib_census && $(BIN)/python -m examples.mapreduce_demo'
 
-console: ## type-check and bundle the web console; needs Node.js 20 or newer
+console: ## type-check and bundle the web console; needs Node.js 26 or newer
 	@cd master/console/web && npm ci --silent && npm run --silent build
 
 proto: setup ## generate mesos_py/v1 from proto/
@@ -101,7 +101,7 @@ fresh-seeds: setup ## run the sharing oracle on 600 seeds that no test uses; SEE
 test-current: setup-for-vm ## test on Debian 13, in a virtual machine and a chroot; needs root
 	@$(BIN)/python -m tests.vm.run $(if $(TESTS),--only chroot --tests '$(TESTS)') -- $(PYTEST_ARGS)
 
-test-chroot: setup-for-vm ## run only the chroot's part: current Python, Docker, Slurm and MPI
+test-chroot: setup-for-vm ## run only the chroot's part: current Docker, Slurm and MPI
 	@$(BIN)/python -m tests.vm.run --only chroot --tests '$(TESTS)' -- $(PYTEST_ARGS)
 
 test-vm: setup-for-vm ## run only the virtual machine's part: cgroup v2 and systemd

@@ -7,5 +7,5 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 export TRAINING_VENV=$PWD/.cache/training
 [ -x "$TRAINING_VENV/bin/pip" ] || "${TRAINING_PYTHON:-.venv/bin/python}" -m venv "$TRAINING_VENV"
-"$TRAINING_VENV/bin/pip" --disable-pip-version-check install -q torch==2.13.0 ray==2.61.0 numpy==2.4.6
+"$TRAINING_VENV/bin/pip" --disable-pip-version-check install -q torch==2.16.0 ray==2.61.0 numpy==2.5.5
 exec tools/isolated.sh .venv/bin/python -m pytest tests/training "$@"

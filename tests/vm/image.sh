@@ -4,10 +4,11 @@
 #
 #   tests/vm/image.sh DIRECTORY PYTHON REQUIREMENT...
 #
-# PYTHON's pip downloads the requirements, so the host's index settings apply.
+# PYTHON's pip downloads the requirements, so the host's index settings apply. Debian's Python is too
+# old, so micromamba installs conda-forge's.
 set -euo pipefail
 
-readonly RELEASE=trixie GUEST_PYTHON=3.13 VENV=/opt/mesos-py
+readonly RELEASE=trixie VENV=/opt/mesos-py
 readonly PACKAGES=(
     linux-image-cloud-amd64 systemd systemd-sysv dbus udev kmod procps e2fsprogs iproute2 iptables
     nftables ca-certificates git make gcc libc6-dev netbase openssl python3 python3-venv
@@ -24,6 +25,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 mkdir -p "$1"
 directory=$(realpath "$1") python=$2 requirements=("${@:3}")
 root=$directory/root constraints=$here/../../constraints.txt
+readonly GUEST_PYTHON=$(<"$here/../../.python-version") GUEST_PREFIX=/opt/python
 
 # Run a command in the image. Its mounts and processes end with its namespaces.
 inside() {
@@ -56,10 +58,12 @@ build_system() {
 }
 
 build_python() {
-    rm -rf "$root$VENV"
+    rm -rf "$root$VENV" "$root$GUEST_PREFIX"
+    micromamba create --yes --always-copy --prefix "$root$GUEST_PREFIX" --relocate-prefix "$GUEST_PREFIX" \
+        --override-channels --channel conda-forge "python=$GUEST_PYTHON"
     "$python" -m pip download --disable-pip-version-check --only-binary :all: --python-version "$GUEST_PYTHON" \
         --constraint "$constraints" --dest "$root/wheels" "${requirements[@]}"
-    inside "python$GUEST_PYTHON" -m venv "$VENV"
+    inside "$GUEST_PREFIX/bin/python3" -m venv "$VENV"
     inside "$VENV/bin/pip" install --no-index --find-links /wheels "${requirements[@]}"
     rm -rf "$root/wheels"
 }
@@ -93,5 +97,5 @@ stage() {
 exec 9>"$directory/lock" 8>"$directory/in-use"
 flock 9
 stage system "$RELEASE" "${PACKAGES[@]}" "${DISABLED[@]}"
-stage python "${requirements[@]}" "$(cat "$constraints")"
+stage python "$GUEST_PYTHON" "${requirements[@]}" "$(cat "$constraints")"
 stage disk "$(cat "$here/init.sh" "$here/payload.service")"

@@ -114,7 +114,9 @@ class Machine:
             "units/sysinit.target": "[Unit]\nWants=systemd-journald.service\n",
             "units/basic.target": "[Unit]\nRequires=sysinit.target\nAfter=sysinit.target\n",
             "units/multi-user.target": "[Unit]\nRequires=basic.target\nAllowIsolate=yes\n",
-            "opt/mesos-py/pyvenv.cfg": f"home = {python.parent}\ninclude-system-site-packages = false\n",
+            "opt/mesos-py/pyvenv.cfg": (
+                f"home = {python.parent}\ninclude-system-site-packages = false\n"
+            ),
             f"opt/mesos-py/lib/{version}/site-packages/all.pth": "/opt/checkout\n/opt/packages\n",
             "opt/mesos-py/bin/mesos-py": (
                 "#!/opt/mesos-py/bin/python\nfrom mesos_py.cli.main import main\nmain()\n"
