@@ -13,7 +13,7 @@ from mesos_py.errors import InvalidValue
 # Set to "0" to neither build nor use compiled modules. Set to "1" to fail if they are unavailable.
 VARIABLE: Final = "MESOS_PY_COMPILED"
 # mypyc ships with mypy. The version is pinned, because only its generated code has been tested.
-COMPILER: Final = "mypy==2.4.1"
+COMPILER: Final = "mypy==2.5.0"
 ROOT: Final = Path(__file__).parents[2]
 PACKAGES: Final = ("master", "mesos_py")
 DIRECTORY: Final = Path(__file__).with_name("lib")

@@ -7,6 +7,7 @@ import decimal
 import enum
 import fractions
 import uuid
+import warnings
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -16,6 +17,10 @@ import pytest
 from frameworks.rdd.compute.hashing import NAN, canonical_key, portable_hash
 from frameworks.rdd.errors import Unstable
 
+# NumPy deprecates times without a unit, but users' data can still contain them.
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+    UNITLESS_NAT, UNITLESS_ONE = np.timedelta64("NaT"), np.timedelta64(1)
+    UNITLESS_DATE = np.datetime64("NaT")
 NOON = datetime.datetime(2024, 6, 1, 12, tzinfo=datetime.UTC)
 
 
@@ -94,8 +99,8 @@ def _later(hours: float) -> datetime.timezone:
         [np.datetime64("2024-06-01T12:00"), NOON.replace(tzinfo=None)],
         [np.timedelta64(1, "s"), np.timedelta64(1000, "ms"), datetime.timedelta(seconds=1)],
         [np.timedelta64(1, "Y"), np.timedelta64(12, "M")],
-        [np.datetime64("NaT"), np.datetime64("NaT", "s")],
-        [np.timedelta64("NaT"), np.timedelta64("NaT", "s")],
+        [UNITLESS_DATE, np.datetime64("NaT", "s")],
+        [UNITLESS_NAT, np.timedelta64("NaT", "s")],
         [(float("nan"), "b"), Named(float("nan"), "b"), (np.float32("nan"), "b")],
         [Frozen(float("nan")), Frozen(np.float64("nan"))],
         [Bits.X | Bits.Y, Bits(3)],
@@ -117,7 +122,7 @@ def test_portable_hash_matches_documented_values():
     assert portable_hash(None) == 0
     assert portable_hash((None, 1)) & 0xFFFFFFFF == 219750521
     # Python's and numpy's own hashes of these differ between processes.
-    assert portable_hash(np.datetime64("NaT")) == portable_hash(np.timedelta64("NaT")) == 0x7FF8
+    assert portable_hash(UNITLESS_DATE) == portable_hash(UNITLESS_NAT) == 0x7FF8
     assert portable_hash(Named(float("nan"), "b")) == 3417183607654068400
     assert [portable_hash(number) for number in (0, 1, -5, 2.0, 2**31)] == [0, 1, -5, 2, 2**31]
 
@@ -141,7 +146,7 @@ def test_string_hashes_are_spread_evenly():
         (object(), "builtins.object", "not the same in every process"),
         (Custom(), "Custom", "not the same in every process"),
         (lambda: None, "builtins.function", "not the same in every process"),
-        (np.timedelta64(1), "numpy.timedelta64", "cannot be hashed"),
+        (UNITLESS_ONE, "numpy.timedelta64", "cannot be hashed"),
         (decimal.Decimal("sNaN"), "decimal.Decimal", "cannot be hashed"),
         ((1, [2]), "builtins.list", "cannot be hashed"),
         (frozenset({object}) | {Custom()}, "Custom", "not the same in every process"),
@@ -176,7 +181,7 @@ def test_nans_of_all_numeric_types_are_the_same_key(nan):
     ],
 )
 @pytest.mark.parametrize(
-    "nan", [lambda: float("nan"), lambda: np.datetime64("NaT"), lambda: np.timedelta64("NaT", "s")]
+    "nan", [lambda: float("nan"), lambda: UNITLESS_DATE, lambda: np.timedelta64("NaT", "s")]
 )
 def test_keys_differing_only_in_nan_or_nat_identity_are_one_key(made, nan):
     one, other = made(nan()), made(nan())
