@@ -21,7 +21,7 @@ from tornado.ioloop import IOLoop, PeriodicCallback
 from tornado.iostream import IOStream
 
 from frameworks.common.worker_pool import WorkerView
-from frameworks.dask import pages, settings, worker
+from frameworks.dask import pages, settings, tls_errors, worker
 from frameworks.dask.advice import Advice
 from frameworks.dask.program import WorkerProgram
 from frameworks.dask.sizing import MB, Sizing, whole_number
@@ -216,6 +216,7 @@ class MesosCluster(SpecCluster):
         # The target size of the cluster, in mesos-py tasks rather than Dask workers.
         self._target = self._sizing.tasks_for("n_workers", n_workers)
         self._program = WorkerProgram(python, env or {}, _as_list(uris), in_image=bool(image))
+        tls_errors.install()
         security = settings.choose_security(security, self._private)
         self._settings = settings.worker_settings(
             self._sizing, worker_options or {}, self._program.env, security

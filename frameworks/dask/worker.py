@@ -15,6 +15,7 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from frameworks.dask import tls_errors
 from frameworks.runtime.worker_devices import divide
 from mesos_py.errors import MesosPyError, shortened
 
@@ -41,6 +42,7 @@ def _create_worker(class_name: str, sandbox: str, /, **options: Any) -> object:
     # Leave the task's process group, so that SIGTERM reaches only the Dask nanny that manages this
     # worker.
     os.setpgid(0, 0)
+    tls_errors.install()
     shadowed = shadowed_modules(Path(sandbox))
     # The worker's own imports are done, so the user's modules can now precede installed modules.
     sys.path.insert(0, sandbox)
@@ -175,6 +177,7 @@ def main() -> None:
         sys.exit(f"{sys.executable}: {NOT_INSTALLED}")
     # Change to the sandbox, because an image may set a different working directory.
     os.chdir(os.environ.get("MESOS_SANDBOX", "."))
+    tls_errors.install()
     try:
         asyncio.run(_serve(json.loads(os.environ.pop(SETTINGS_VARIABLE))))
     except MesosPyError as error:

@@ -5,6 +5,7 @@ their own implementation by the platform are imported first.
 """
 
 import importlib
+import os
 import selectors
 import socket
 import sys
@@ -54,6 +55,7 @@ def main():
     socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
     selectors.DefaultSelector = selectors.PollSelector
     tempfile._O_TMPFILE_WORKS = False
+    os.process_cpu_count = os.cpu_count
     hide(LINUX_ONLY)
     if system == "windows":
         hide(UNIX_ONLY)

@@ -1,6 +1,7 @@
 """Every bundled framework on a secure cluster, with only MESOS_PY_IDENTITY set."""
 
 import contextlib
+import http.client
 import json
 import os
 import shutil
@@ -9,7 +10,6 @@ import socket
 import stat
 import subprocess
 import tempfile
-import urllib.request
 from pathlib import Path
 
 import pytest
@@ -295,11 +295,11 @@ def test_web_farm_serves_on_a_secure_cluster_with_a_private_haproxy_socket(
         port = free.getsockname()[1]
 
     def serves():
-        with (
-            contextlib.suppress(OSError),
-            urllib.request.urlopen(f"http://{LOOPBACK}:{port}/", timeout=LIMIT_S) as response,
-        ):
-            return response.read()
+        connection = http.client.HTTPConnection(LOOPBACK, port, timeout=LIMIT_S)
+        with contextlib.suppress(OSError), contextlib.closing(connection):
+            connection.request("GET", "/")
+            response = connection.getresponse()
+            return response.status == 200 and response.read()
 
     state = ("--state-dir", user.home / "farm")
     try:

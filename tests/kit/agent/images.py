@@ -7,6 +7,7 @@ same settings and command.
 from __future__ import annotations
 
 import io
+import os
 import re
 import shutil
 import subprocess
@@ -159,7 +160,7 @@ def _linked(files: list[Path]) -> list[Path]:
 
 def _add(archive: tarfile.TarFile, path: Path, added: set[str]) -> None:
     """Add a file at its own path. /lib and /lib64 are symlinks, as on the host."""
-    name = str(path).lstrip("/")
+    name = os.path.normpath(path).lstrip("/")
     if name.startswith("lib"):
         name = f"usr/{name}"
     if name in added:

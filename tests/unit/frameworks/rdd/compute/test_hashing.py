@@ -181,7 +181,8 @@ def test_nans_of_all_numeric_types_are_the_same_key(nan):
     ],
 )
 @pytest.mark.parametrize(
-    "nan", [lambda: float("nan"), lambda: UNITLESS_DATE, lambda: np.timedelta64("NaT", "s")]
+    "nan",
+    [lambda: float("nan"), lambda: np.datetime64("NaT", "D"), lambda: np.timedelta64("NaT", "s")],
 )
 def test_keys_differing_only_in_nan_or_nat_identity_are_one_key(made, nan):
     one, other = made(nan()), made(nan())

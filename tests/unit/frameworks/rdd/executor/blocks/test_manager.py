@@ -61,13 +61,22 @@ def in_memory(data: bytes, **how) -> Block:
     return Block(BLOCK, len(data), fd, **how)
 
 
-def test_block_recreated_while_its_old_copy_spills_to_disk_stays_in_memory(tmp_path):
+def test_block_recreated_while_its_old_copy_spills_to_disk_stays_in_memory(tmp_path, monkeypatch):
+    to_thread = asyncio.to_thread
+
+    async def later_in_thread(*call):
+        # A quick thread could otherwise finish before the test has recreated the block.
+        await asyncio.sleep(0)
+        return await to_thread(*call)
+
+    monkeypatch.setattr(asyncio, "to_thread", later_in_thread)
+
     async def scenario() -> None:
         keeper = keeper_in(tmp_path)
         old = in_memory(b"o" * 90, spill=True)
         keeper.store.put(old)
         making = asyncio.create_task(keeper.reserve(1, Reserve(("rdd", 2, 0), 50)))
-        # This starts the spill; the thread's result is seen only after the next await.
+        # This starts the spill.
         await asyncio.sleep(0)
         assert old.moving
         keeper.forget(Forget(rdds=(1,)))
