@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Executor, ProcessPoolExecutor
 from contextlib import ExitStack
+from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
@@ -50,7 +51,7 @@ def _start(stack: ExitStack, engine: str, workers: int, master: str) -> RunCalls
 
         pool = stack.enter_context(ClusterExecutor(workers, master=master))
     else:
-        pool = stack.enter_context(ProcessPoolExecutor(workers))
+        pool = stack.enter_context(ProcessPoolExecutor(workers, get_context("fork")))
     return lambda numbers: [each.result() for each in [pool.submit(trivial, n) for n in numbers]]
 
 

@@ -6,6 +6,7 @@ import multiprocessing
 from collections.abc import Sequence
 from functools import reduce
 from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
 from operator import add
 from pathlib import Path
 
@@ -29,9 +30,11 @@ def main() -> None:
     harness.write(args.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
-def _start(files: Sequence[Path]) -> tuple[multiprocessing.Process, Connection]:
+def _start(files: Sequence[Path]) -> tuple[BaseProcess, Connection]:
     here, there = multiprocessing.Pipe()
-    process = multiprocessing.Process(target=_work, args=(files, there), daemon=True)
+    process = multiprocessing.get_context("fork").Process(
+        target=_work, args=(files, there), daemon=True
+    )
     process.start()
     there.close()
     return process, here

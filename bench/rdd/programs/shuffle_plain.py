@@ -25,7 +25,7 @@ def main() -> None:
     parser = harness.parser(what=str, records=int, keys=int, parts=int, width=int)
     args = parser.parse_args()
     with (
-        multiprocessing.Pool(args.width) as pool,
+        multiprocessing.get_context("fork").Pool(args.width) as pool,
         tempfile.TemporaryDirectory(dir=args.out.parent) as directory,
     ):
         # Start the workers before timing.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from typing import Any
 
 import dask
@@ -14,7 +15,7 @@ def main() -> None:
     args = harness.parser(tasks=int, runs=int, width=int).parse_args()
     # Dask's functions have no type annotations.
     untyped: Any = dask
-    with ProcessPoolExecutor(args.width) as pool:
+    with ProcessPoolExecutor(args.width, get_context("fork")) as pool:
 
         def run(tasks: int) -> None:
             # Distinct arguments keep Dask from merging the tasks.

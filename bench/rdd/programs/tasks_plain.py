@@ -9,7 +9,7 @@ from bench.rdd.programs import harness
 
 def main() -> None:
     args = harness.parser(tasks=int, runs=int, width=int).parse_args()
-    with multiprocessing.Pool(args.width) as pool:
+    with multiprocessing.get_context("fork").Pool(args.width) as pool:
         pool.map(_nothing, range(10), chunksize=1)
         watch = harness.Stopwatch()
         for _ in range(args.runs):

@@ -20,7 +20,7 @@ def _verdict(seed):
 
 def _run_range(seeds, processes, stop):
     failed, reached, count, cpu_s = defaultdict(list), Counter(), 0, 0.0
-    with multiprocessing.Pool(processes) as pool:
+    with multiprocessing.get_context("fork").Pool(processes) as pool:
         for seed, rule, counts, seconds in pool.imap(_verdict, seeds):
             reached += counts
             count, cpu_s = count + 1, cpu_s + seconds
