@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import Final
 
 from master.allocator.cycle import diagnose_skip
+from master.allocator.needs import RUNNING
 from master.allocator.quantities import scaled, withhold
 from master.allocator.roles import Contender
 from master.allocator.scheduler import topology
@@ -75,6 +76,13 @@ class Pass:
     def wake_s(self) -> float:
         """The earliest time at which a new pass could decide differently, if nothing changes."""
         return min(self.preemptor.wake_s, self.lending.wake_s, self._booker.wake_s, self._review_s)
+
+    def is_certain(self, wait: Wait) -> bool:
+        """Return whether users may be told that the booked start of `wait` cannot slip.
+
+        A start that is computed during a preemption counts on victims that may yet be spared.
+        """
+        return self.verdicts[wait].is_promised and not self.model.stopped
 
     def run(self) -> None:
         """Serve all waiting tasks.
@@ -255,6 +263,9 @@ class Pass:
         A promised start gives way only if somebody has asked for that order. An older job that
         merely waits again, as after a failure, comes next.
         """
+        if wait.need.name == RUNNING and not wait.need.service:
+            # A task has exited, and its framework has yet to lower the count. Nothing waits.
+            return False
         if not holder.is_promised or wait.contender.owner != holder.contender.owner:
             return True
         is_moved = wait.queued_s < wait.submitted_s or holder.queued_s > holder.submitted_s

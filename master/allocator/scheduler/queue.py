@@ -50,5 +50,5 @@ def _entry(done: Pass, wait: Wait) -> Queued:
     if idle.get(wait.main_resource(done.model.policy.view.cluster_total())):
         entry = replace(entry, idle=idle, idle_since_s=wait.booked_s)
     return replace(
-        entry, start_s=future.start_s, is_certain=verdict.is_promised, waits_for=future.waits_for
+        entry, start_s=future.start_s, is_certain=done.is_certain(wait), waits_for=future.waits_for
     )

@@ -152,7 +152,7 @@ def _blocked(done: Pass, wait: Wait, verdict: Verdict) -> Iterator[str]:
         if "early" in verdict.refusals:
             return
     if verdict.future is not None:
-        yield _start(done, verdict, verdict.future)
+        yield _start(done, verdict.future)
     elif verdict.ahead is not None and verdict.obstacle == "nothing-free":
         yield _behind(done, wait, verdict.ahead)
 
@@ -204,11 +204,11 @@ def _why_not_preempted(done: Pass, wait: Wait, verdict: Verdict) -> str:
     return f"{text} (a guarantee for its role would start it at once)"
 
 
-def _start(done: Pass, verdict: Verdict, booking: Booking) -> str:
+def _start(done: Pass, booking: Booking) -> str:
     if not booking.is_certain:
         return "it is next in line, and starts when tasks without a time limit have ended"
     left = format_duration(max(1.0, booking.start_s - done.model.now_s))
-    if not verdict.is_promised:
+    if not done.is_certain(booking.wait):
         return f"it is next in line, and is expected to start in {left}"
     return f"it is next in line, and starts in at most {left}, by the time limits of running tasks"
 
@@ -221,7 +221,7 @@ def _behind(done: Pass, wait: Wait, booking: Booking) -> str:
     text = Message("freed resources are kept for ", who)
     if booking.is_certain:
         left = format_duration(max(1.0, booking.start_s - done.model.now_s))
-        is_promised = done.verdicts[booking.wait].is_promised
+        is_promised = done.is_certain(booking.wait)
         text += (
             f", which {'starts in at most' if is_promised else 'is expected to start in'} {left}"
         )

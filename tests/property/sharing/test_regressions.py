@@ -538,6 +538,8 @@ SEEDS = {
     "preemptible-task-within-its-target-is-not-reclaimed-for-another-department": 362449,
     "booking-opens-promptly-once-its-start-is-distant": 1715594,
     "start-behind-a-partial-reservation-is-not-promised": 929541,
+    "no-start-is-promised-from-a-victim-that-is-then-spared": 1902364,
+    "exited-task-does-not-take-the-place-of-its-users-promised-job": 402430,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
