@@ -195,7 +195,7 @@ class Booker:
         # A task that still waits for its victims has yet to begin its time limit.
         placed = (each for b in bookings for each in model.site(b.agent_id).placed)
         is_unsettled = any(each.state is State.FREEING for each in placed)
-        if is_contested or is_unsettled or roster.awaits_places:
+        if is_contested or is_unsettled or roster.awaits_places or model.misses_work:
             return False
         # A small task gives its place to a user who holds less, unless there can be no such user.
         return not verdict.is_small or not (roster.past or any(self._held_by_user(wait).values()))

@@ -102,6 +102,8 @@ class Model:
         self._undo: list[Callable[[], object]] = []
         rules.forget_offers()
         self.deficit = rules.quota.deficit()
+        # Whether a framework that has just gone away may return with its place in the queue.
+        self.misses_work = False
 
     def sites_for(self, wait: Wait, agent_ids: Iterable[str]) -> list[Site]:
         """Return the `Site` of each given agent that, if empty, could run a task of `wait`."""
@@ -308,6 +310,9 @@ class Model:
             # What a guest or a killed task frees goes to the booking.
             is_kept = future.is_certain or any(map(future.counts_on, site.stopped))
             if is_kept and not covers(future.slack, size.scalars):
+                return "held"
+            # Work that has preempted goes first. It would take what is free and spare its victims.
+            if future.is_certain and future.kept and covers(site.unallocated.scalars, size.scalars):
                 return "held"
         amounts = self._unreserved_part(wait, site)
         refusal = self.refusal(wait, site, amounts, is_moved=coming or is_borrowing)

@@ -80,9 +80,10 @@ class Pass:
     def is_certain(self, wait: Wait) -> bool:
         """Return whether users may be told that the booked start of `wait` cannot slip.
 
-        A start that is computed during a preemption counts on victims that may yet be spared.
+        Only a pass that is applied makes a promise, so a dry run repeats those that `wait` has. A
+        start that is computed during a preemption counts on victims that may yet be spared.
         """
-        return self.verdicts[wait].is_promised and not self.model.stopped
+        return self.verdicts[wait].is_promised and wait.is_promised and not self.model.stopped
 
     def run(self) -> None:
         """Serve all waiting tasks.

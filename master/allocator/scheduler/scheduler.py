@@ -24,7 +24,7 @@ from master.allocator.scheduler.reach import ReachIndex
 from master.allocator.scheduler.units import TaskKey, Units
 from master.allocator.scheduler.vacancies import Vacancies
 from master.allocator.scheduler.verdicts import Verdict
-from master.allocator.scheduler.waits import Guess, Wait, Waits
+from master.allocator.scheduler.waits import LAPSE_S, Guess, Wait, Waits
 from master.allocator.scheduler.windows import Timeline
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import (
@@ -273,6 +273,9 @@ class Scheduler:
         """Run a scheduling pass without applying it. Its tentative usage stays in `rules`."""
         units = self.units(policy.view, now_s, leaving)
         model = Model(self._agents, policy, rules, units, now_s, self._on_failure)
+        model.misses_work = any(
+            wait.away_s <= now_s <= wait.away_s + LAPSE_S for wait in self.waits
+        )
         exempt = {pair for pairs in self.preempting.values() for pair in pairs}
         preemption = Preemption(self.victim_policy, is_round, exempt, is_thorough)
         done = Pass(model, self.vacancies, preemption)

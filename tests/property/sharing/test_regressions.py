@@ -540,6 +540,9 @@ SEEDS = {
     "start-behind-a-partial-reservation-is-not-promised": 929541,
     "no-start-is-promised-from-a-victim-that-is-then-spared": 1902364,
     "exited-task-does-not-take-the-place-of-its-users-promised-job": 402430,
+    "queue-shows-no-promise-that-only-a-dry-run-made": 1802,
+    "preempting-task-does-not-take-what-a-promised-gang-keeps": 1955,
+    "no-start-is-promised-while-an-earlier-jobs-scheduler-restarts": 1500349,
 }
 # In these, a fair share must be able to preempt any work.
 SEEDS_WITH_FAIR_SHARE_WAIT = {
