@@ -146,7 +146,7 @@ class Spawner:
             raise StartError(str(error)) from None
         candidates = _candidates(exe, env)
         failure: OSError | None = None
-        for path in candidates:
+        for path in candidates if request["namespaces"] else _without_missing(candidates):
             try:
                 if not forked:
                     with contextlib.suppress(NotImplementedError):
@@ -185,6 +185,23 @@ def _candidates(exe: str, env: dict[str, str]) -> list[str]:
     if "/" in exe:
         return [exe]
     return [f"{directory or '.'}/{exe}" for directory in env.get("PATH", "").split(":")]
+
+
+def _without_missing(candidates: list[str]) -> list[str]:
+    """Drop the paths that do not exist, because trying one would cost a whole process.
+
+    The last path is always kept, so that a missing program fails with exec's own error.
+    """
+    return [path for path in candidates[:-1] if not _is_missing(path)] + candidates[-1:]
+
+
+def _is_missing(path: str) -> bool:
+    try:
+        os.lstat(path)
+    except (OSError, ValueError) as error:
+        # The task's user may be allowed to search a directory that this process may not.
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _reason(exe: str, env: dict[str, str], candidates: list[str], failure: OSError | None) -> str:

@@ -500,6 +500,8 @@ class Cluster:
             if self.ledger.withhold(agent_id):
                 self.publish_agent(self.agents[agent_id], now)
             self.freed(agent_id, now)
+            if (watcher := self.transactions.watchers.get(holder.framework_id)) is not None:
+                watcher.on_own_exit(agent_id)
 
     def linger(self, agent_id: str, holder: Holder) -> None:
         """Keep an untracked task or executor charged until its agent reports that it exited."""

@@ -58,6 +58,7 @@ class Watcher:
         settings: The framework's settings that decide which agents it may use.
         outlook: The allocator's latest decisions about the framework's waiting tasks.
         outlook_due: Whether the framework has yet to be sent `outlook`.
+        is_urgent: Whether the next update goes out without waiting for the end of the interval.
     """
 
     tasks: bool
@@ -69,6 +70,7 @@ class Watcher:
     settings: object = None
     outlook: Outlook = field(default_factory=Outlook)
     outlook_due: bool = False
+    is_urgent: bool = False
 
     @property
     def wants_update(self) -> bool:
@@ -79,6 +81,21 @@ class Watcher:
     def wants_page(self) -> bool:
         """Whether a snapshot page is due now. One is encoded while the previous one is decoded."""
         return self.snapshot_left > 0 and self.unacknowledged < 2 and not self.restart
+
+    @property
+    def wants_urgent_update(self) -> bool:
+        """Whether an update is due now."""
+        return self.is_urgent and self.wants_update
+
+    def on_own_exit(self, agent_id: str) -> None:
+        """Queue an agent on which the framework's own task has ended, for an urgent update.
+
+        A scheduler that runs a sweep fills each free slot with its next task. If it learned of the
+        slot only with the next periodic update, every task would wait for that interval.
+        """
+        if agent_id in self.known:
+            self.backlog.setdefault(agent_id, False)
+            self.is_urgent = True
 
     def describe(self, agent_ids: Iterable[str]) -> None:
         """Queue the descriptions of agents."""

@@ -91,7 +91,7 @@ def due_s(c: Cluster) -> float | None:
     state = c.transactions
     waiting = bool(c.ledger.changed)
     for watcher in state.watchers.values():
-        if watcher.wants_page:
+        if watcher.wants_page or watcher.wants_urgent_update:
             return 0.0
         waiting = waiting or watcher.wants_update
     return max(0.0, state.updated_s + c.options.transactions.update_interval_s) if waiting else None
@@ -100,7 +100,7 @@ def due_s(c: Cluster) -> float | None:
 def send_updates(c: Cluster, now: Now) -> None:
     """Send each watcher that is ready the next part of its backlog.
 
-    Changes are sent once per interval. The pages of a snapshot follow each other without a pause.
+    Changes are sent once per interval. The pages of a snapshot and urgent updates do not wait.
     """
     state, due = c.transactions, due_s(c)
     if due is None or due > now.monotonic_s:
@@ -111,7 +111,8 @@ def send_updates(c: Cluster, now: Now) -> None:
         _queue_changes(c)
     encoded: _EncodedRows = {}
     for framework_id, watcher in list(state.watchers.items()):
-        if not (watcher.wants_page or (periodic and watcher.wants_update)):
+        is_due = watcher.wants_update if periodic else watcher.wants_urgent_update
+        if not (watcher.wants_page or is_due):
             continue
         framework = c.frameworks[framework_id]
         # Authorize the watch again, because the framework's roles may have changed.
@@ -187,6 +188,7 @@ def _send_update(
     update.MergeFrom(rows)
     _add_outlook(watcher, update)
     watcher.unacknowledged += 1
+    watcher.is_urgent = False
     c.counters["cell_updates"] += 1
     c.to_framework(framework, event)
 
