@@ -9,6 +9,11 @@ from mesos_py.errors import InvalidValue
 
 type Json = dict[str, Any]
 
+# The lease of an attached submission while one of its tasks waits for the client's input.
+INPUT_LEASE_S: Final = 600.0
+# A lease lasts this much longer than its length, so that the client need not renew a short one
+# many times per second.
+LEASE_SLACK_S: Final = 5.0
 # The principals that can be written in NAME@OWNER.
 OWNER: Final = re.compile(r"[A-Za-z0-9._@-]{1,100}")
 _NAME: Final = re.compile(rf"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*(@({OWNER.pattern})?)?")

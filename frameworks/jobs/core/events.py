@@ -140,6 +140,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
         s.log(job, f"instance {attempt.index}: {shortened(status.message, MAX_MESSAGE)}")
     _set_message(attempt, status)
+    attempt.warning = shortened(_warning_in(status), MAX_MESSAGE) or attempt.warning
+    _notify_follower(s, job)
     if status.HasField("blocking_since_time"):
         notifications.on_blocking(s, job, status.warning, status.blocking_since_time)
     if status.HasField("idle_gpus"):
@@ -158,6 +160,20 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     attempt.confirmed, attempt.reported = True, status.state
     if status.state == states.TASK_KILLING and status.reason == TaskStatus.REASON_AGENT_DRAINING:
         gangs.on_drain(s, job, attempt)
+
+
+def _warning_in(status: TaskStatus) -> str:
+    if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY:
+        return f"out of memory: {status.message}"
+    if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
+        return status.message
+    return status.warning or status.idle_gpus.message
+
+
+def _notify_follower(s: State, job: Job) -> None:
+    """Wake the client of an attached run, for a change of a task that is not stored."""
+    if job.submission is not None and job.submission.is_attached:
+        s.ledger.touch(job.submission)
 
 
 def _set_message(attempt: Attempt, status: TaskStatus) -> None:
@@ -227,6 +243,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         job.ended[-1]["message"] += f"; {shortened(reported.signalled, MAX_MESSAGE)}"
     if status is _TIMED_OUT and reported.HasField("exit_status"):
         status = TaskStatus(exit_status=reported.exit_status)
+        status.outputs_warning = reported.outputs_warning
         status.MergeFrom(_TIMED_OUT)
     if outcomes.is_handed_back(status):
         # The agent refused the task because the agent is unhealthy, draining or stopping. Delay the
@@ -308,6 +325,7 @@ def on_inverse_offers(s: State, framework: Framework, link: Link, event: Event) 
         if is_drain:
             deadline_s = offers[agent_id].unavailability.start.nanoseconds / 1e9
             notifications.on_drain(s, job, attempt, deadline_s)
+            _notify_follower(s, job)
             s.journal.seal()
             # A batch job that a service waits for is labelled as a service, so the master would not
             # wait for that job if this framework declined.
@@ -336,6 +354,7 @@ def _on_revocation(s: State, framework: Framework, asked: AskedBack) -> None:
         what = f"may be preempted in {format_duration(max(0, asked.deadline_s - s.now.wall_s))}"
         notifications.on_preemption(s, job, job.attempts[task_id], what, reason)
         job.attempts[task_id].notice = f"About to be preempted: {reason}", asked.deadline_s
+        _notify_follower(s, job)
         s.journal.seal()
         if evictions.needs_notice(job, job.attempts[task_id]):
             job.attempts[task_id].revocation = Revocation(asked.offer_id, asked.deadline_s, reason)

@@ -25,7 +25,7 @@ from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import SWEEP_S, State
 from frameworks.jobs.core.state.store import Write
-from frameworks.jobs.core.submissions import admission, conditions, endings, holds
+from frameworks.jobs.core.submissions import admission, conditions, deadlines, endings, holds
 from frameworks.jobs.core.templates import inputs, refreshes
 from mesos_py.allocation import Outlook
 from mesos_py.base.clock import Clock
@@ -117,8 +117,8 @@ class JobScheduler:
 
     @property
     def changes(self) -> int:
-        """A number that grows whenever stored state changes."""
-        return self.state.journal.changes
+        """A number that grows whenever stored state or a submission changes."""
+        return self.state.journal.changes + self.state.ledger.changes
 
     def read_clock(self) -> None:
         """Update the state's time. Call this before any input is handled."""
@@ -237,6 +237,7 @@ class JobScheduler:
                     s.demand_changed(framework)
         try:
             adoption.adopt(s, job)
+            deadlines.enforce(s, job)
             jobs.reconcile(s, job, has_room, find_blocker, could_fit)
             repeats.withhold(s, job)
             inputs.publish(s, job)

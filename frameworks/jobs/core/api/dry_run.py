@@ -67,7 +67,7 @@ def unknown_attributes(s: State, version: Version) -> list[str]:
         return []
     known = {key for agent in room.view for key in room.attributes(agent)}
     used = {"avoid": tuple(version.spec.task.rules.avoid), "spread": version.spec.spread}
-    if (gang := version.spec.task.gang) and gang.attribute:
+    if (gang := version.spec.task.start_gang) and gang.attribute:
         used["gang.same" if gang.same else "gang.prefer_same"] = (gang.attribute,)
     return [
         f"{field}: no agent has the attribute {key!r}"
@@ -103,7 +103,7 @@ def unplaced(s: State, job: Job, version: Version) -> Unplaced:
     room = Room(watched.view, version.role, (), watched)
     for attempt in ended:
         release(room, job, attempt)
-    if spec.task.gang:
+    if spec.task.start_gang:
         _, obstacle, lacks_cpus = gangs.plan(s, job, version, room, ended)
         lacks_cpus = lacks_cpus and _has_lender(s, version)
         lacks_cpus = lacks_cpus and bool(gangs.plan(s, job, version, room.idle(), ended).members)

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.store import encode
 
@@ -47,7 +48,8 @@ def _target(job: Job, endpoint: dict[str, Any]) -> dict[str, Any]:
 
 def _endpoints(job: Job) -> tuple[bytes, list[dict[str, Any]]]:
     if job.endpoints is None:
-        ready = (each for each in job.attempts.values() if each.ports and each.ready)
+        served = job.attempts.values() if job.type != BATCH else ()
+        ready = (each for each in served if each.ports and each.ready)
         found = [
             {
                 "job": job.name,

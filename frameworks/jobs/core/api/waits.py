@@ -86,7 +86,7 @@ def _unplaced(s: State, job: Job, want: Want) -> Iterator[Wait]:
         refused = next((each.message for each in reversed(job.pace.refusals.values())), "")
         state = _BLOCKED if framework.is_blocked(job) else "being placed"
         otherwise = job.pace.limit or refused or state
-        if want.version.spec.task.gang:
+        if want.is_gang:
             obstacle = gangs.plan(s, job, want.version, framework.room).obstacle
             reasons = dict.fromkeys(kinds, obstacle or otherwise)
         else:

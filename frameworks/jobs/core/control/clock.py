@@ -14,7 +14,6 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.clock import Now
 from mesos_py.model.loans import BORROWER_SLOWDOWN
 from mesos_py.model.task_units import is_short
-from mesos_py.scheduler.retry import RetryPolicy
 
 # Smaller jumps are ignored: the wall and monotonic clocks are not read at the same instant, and NTP
 # slews the wall clock.
@@ -45,6 +44,10 @@ def _shift(s: State, job: Job, jump_s: float) -> None:
         run.queued_s = run.queued_s and run.queued_s + jump_s
         s.save(job, run)
         s.journal.seal()
+    if job.submission is not None and job.submission.cancel_at_s:
+        job.submission.cancel_at_s += jump_s
+        s.ledger.save(job.submission)
+        s.journal.seal()
     job.awaited_s = None
     s.wake(job)
 
@@ -70,7 +73,7 @@ def limit_stored_times(s: State) -> None:
                 s.save(job, attempt)
                 s.journal.seal()
         for run in _timed_runs(job):
-            end_s = latest_s + RetryPolicy().max_delay_s
+            end_s = latest_s + job.spec.retry_policy.max_delay_s
             if max(run.start_s, run.end_s or 0) > latest_s or run.not_before_s > end_s:
                 run.start_s = min(run.start_s, latest_s)
                 run.end_s = run.end_s and min(run.end_s, latest_s)

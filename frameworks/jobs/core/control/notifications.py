@@ -129,7 +129,7 @@ def watch_time_limits(s: State, job: Job) -> None:
     """Report a task that nears its time limit, or set a timer for that moment."""
     for each in job.attempts.values() if "time_limit" in job.spec.notify.on else ():
         limit_s = each.extended_s or job.versions.get(each.version, job.current).spec.timeout_s
-        if not (limit_s and each.confirmed and each.ready):
+        if not (limit_s and each.confirmed and each.is_up):
             continue
         lead_s = max(_LEAD_SHARE * limit_s, min(_MIN_LEAD_S, limit_s / 2))
         is_near = attempts.is_due(s, job, each.overdue_s - lead_s)

@@ -15,7 +15,7 @@ from frameworks.jobs.core.control import (
 )
 from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.pace import MAX_CLAIMS
-from frameworks.jobs.core.state.records import Attempt, Job, Run, Slot, Wait, Want
+from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Slot, Wait, Want
 from frameworks.jobs.core.state.rewind import UNKNOWN_RESULT
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
@@ -204,8 +204,26 @@ def _plan(s: State, job: Job, run: Run, live: int) -> None:
     held += index_sets.to_ranges(run.fresh_set(fresh[-1] + 1 if fresh else 0))
     if held:
         job.waits.append(Wait(run.number, held, reason, "limit"))
-    if slots := [Slot(index) for index in (*due[:allowed], *fresh[:MAX_CLAIMS])]:
-        job.wants.append(Want(version, run, slots, fresh[MAX_CLAIMS:]))
+    most = len(fresh) if version.spec.task.start_gang else MAX_CLAIMS
+    if slots := [Slot(index) for index in (*due[:allowed], *fresh[:most])]:
+        want = Want(version, run, slots, fresh[most:])
+        if not version.spec.task.start_gang:
+            job.wants.append(want)
+        elif want.is_gang or _has_assembled(job, run, retries):
+            want.slots.sort()
+            job.wants.append(want)
+        else:
+            job.waits.append(Wait(run.number, want.indices, "waits for the gang's other tasks"))
+
+
+def _has_assembled(job: Job, run: Run, retries: list[Retry]) -> bool:
+    """Return whether an independent gang has started, so that single members may be launched.
+
+    Until then, the master may still reject the members that have been launched. The gang must then
+    start again as a whole.
+    """
+    has_run = any(each.ran for each in job.attempts.values() if each.run == run.number)
+    return has_run or bool(run.ended_count) or any(each.failures for each in retries)
 
 
 def on_image_digest(s: State, job: Job, attempt: Attempt, digest: str) -> None:
@@ -223,6 +241,9 @@ def on_image_digest(s: State, job: Job, attempt: Attempt, digest: str) -> None:
         message = f"index {attempt.index}: {conflict} (on {agent_name(attempt.host)})"
         if job.versions[run.version].spec.task.gang:
             gangs.restart(s, job, run, message)
+        elif job.versions[run.version].spec.task.start_gang:
+            job.last_result = "failed"
+            end(s, job, run, "failed", f"{message}; pull the image or name a digest")
         elif not run.is_mixed:
             run.is_mixed = True
             s.log(job, f"run {run.number}, {message}; set docker.force_pull or name a digest")

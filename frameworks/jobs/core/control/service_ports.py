@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from mesos_py.errors import Conflict
@@ -46,12 +47,13 @@ def _inherited(old: Version, new: Version, named: list[int]) -> dict[int, int]:
 
 def _named(version: Version) -> list[int]:
     task = version.spec.task
-    return [port.service or (0 if task.bridged else port.host) for port in task.ports]
+    ports = () if version.spec.type == BATCH else task.ports
+    return [port.service or (0 if task.bridged else port.host) for port in ports]
 
 
 def _labelled(version: Version) -> set[int]:
     """Return the port numbers in `HAPROXY_n_PORT` labels, which override service ports."""
-    if not (labels := version.document.get("labels")):
+    if not (labels := version.document.get("labels")) or version.spec.type == BATCH:
         return set()
     positions = range(len(version.document.get("ports", ())))
     texts = (labels.get(f"HAPROXY_{position}_PORT", "").strip() for position in positions)
@@ -120,7 +122,7 @@ def _repeated(version: Version) -> list[str]:
 
 def backfill(s: State, job: Job) -> None:
     """Assign service ports to versions from storage format 1, which had no service ports."""
-    for version in reversed(job.versions.values()):
+    for version in reversed(job.versions.values()) if job.type != BATCH else ():
         if version.document.get("ports") and not version.service_ports:
             version.service_ports = assign(s, job, version)
             s.save(job, version)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from base64 import b64decode
 from datetime import UTC, datetime
+from typing import Final
 
 from frameworks.jobs.core.control import compat_env
 from frameworks.jobs.core.spec import expansion
@@ -14,6 +15,7 @@ from frameworks.jobs.core.spec.sidecars import Process
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version, Want
 from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL
+from frameworks.jobs.core.state.submission import Submission
 from mesos_py.builders.secrets import secret_variable
 from mesos_py.builders.tasks import command_info, command_task
 from mesos_py.model.image_digests import (
@@ -25,11 +27,14 @@ from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.streams import ATTACHABLE
 from mesos_py.model.task_input import STDIN_LABEL
-from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
+from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL, needs_pipes
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.model.work_names import SUBMISSION_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import ContainerInfo, Image, Secret, TaskInfo, TaskProcess
+
+
+_MAX_NAME: Final = 200
 
 
 def template_of(version: Version, job_name: str = "") -> TaskInfo:
@@ -87,7 +92,8 @@ def template_of(version: Version, job_name: str = "") -> TaskInfo:
         window.rows, window.columns = 24, 80
         info.labels.labels.add(key=STDIN_LABEL, value=ATTACHABLE)
     commands = [task.command, *(each.command for each in task.setup + task.sidecars)]
-    if any(needs_pipes([each] if isinstance(each, str) else each) for each in commands if each):
+    may_reopen = any(needs_pipes([e] if isinstance(e, str) else e) for e in commands if e)
+    if may_reopen if task.pipe is None else task.pipe:
         info.labels.labels.add(key=PIPED_LABEL)
     return info
 
@@ -127,7 +133,7 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     if job.type != BATCH:
         min_ready = max(1, job.instances - spec.update.unavailable)
         labels = labels._replace(service=job.name, min_ready=min_ready)
-    elif run is not None and want.version.spec.task.gang:
+    elif run is not None and _is_one_unit(want.version.spec.task, is_pausable=labels.pausable):
         labels = labels._replace(gang=f"{job.task_prefix}{run.number}.{run.restarts}")
     if job.inherited:
         # The job has inherited the priority of a service that waits for it. Label the tasks with
@@ -138,10 +144,11 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     if want.endpoints:
         info.templates.endpoints = want.endpoints
     if run is not None:
-        has_peers = run.instances > 1 or want.version.spec.task.gang is not None
+        has_peers = run.instances > 1 or want.version.spec.task.start_gang is not None
         pin(info.container, run.image_digest, has_peers=has_peers)
         if run.submission is not None:
             info.labels.labels.add(key=SUBMISSION_LABEL, value=str(run.submission.number))
+            _attach(info, run.submission)
         if run.submission is not None and (token := run.submission.token):
             info.command.environment.variables.append(secret_variable(TOKEN_VARIABLE, token))
     if spec.preemptible:
@@ -149,11 +156,33 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     return info
 
 
+def _is_one_unit(task: TaskSpec, *, is_pausable: bool) -> bool:
+    """Return whether the master must treat all tasks of a run alike, as when it preempts them."""
+    # Without the label, the master would extend the time limits of single members that lend CPUs.
+    return task.gang is not None or (task.start_gang is not None and is_pausable)
+
+
+def _attach(info: TaskInfo, submission: Submission) -> None:
+    """Connect a task to the client that follows its submission, if there is one."""
+    if submission.is_attached:
+        info.labels.labels.add(key=FOLLOWED_LABEL)
+    if submission.has_stdin:
+        info.labels.labels.add(key=STDIN_LABEL)
+    if submission.tty:
+        if not info.HasField("container"):
+            info.container.type = ContainerInfo.MESOS
+        window = info.container.tty_info.window_size
+        window.rows, window.columns = submission.tty
+
+
 def fill_in(
     info: TaskInfo, version: Version, run: Run | None, attempt: Attempt, resources: Resources
 ) -> None:
     """Fill in `info`, a copy of the TaskInfo template, with the details of one attempt."""
     info.task_id.value, info.agent_id.value = attempt.task_id, attempt.agent_id
+    if run is not None and run.submission is not None:
+        index = f".{attempt.index}" if run.instances > 1 else ""
+        info.name = run.submission.name[:_MAX_NAME] + index
     del info.resources[:]
     info.resources.extend(resources.to_proto())
     own, env = _instance_variables(version, run, attempt), dict(version.spec.task.env)

@@ -21,7 +21,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks
-from frameworks.jobs.core.placement import demand, gangs, homes, volumes
+from frameworks.jobs.core.placement import demand, gangs, homes, members, volumes
 from frameworks.jobs.core.placement.placer import Claim, Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
@@ -29,6 +29,7 @@ from frameworks.jobs.core.state.pace import MAX_CLAIMS, Pace
 from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Slot, Version, Want
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import State
+from mesos_py.base.human_units import format_duration
 from mesos_py.cell.refusals import AGAIN_S
 from mesos_py.cell.view import CellAgent
 from mesos_py.resources import Resources
@@ -36,6 +37,7 @@ from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.avoidance import REVIEW_S
 from mesos_py.scheduler.gangs import GangLayout, Member
+from mesos_py.scheduler.maintenance import maintenance_of
 from mesos_py.v1.types_pb2 import TaskInfo
 
 # Larger commits delay the master's other work.
@@ -68,12 +70,13 @@ def place(s: State, job: Job) -> None:
             continue
         if returns.is_expected(s, job, room):
             continue
-        if want.run is not None and not want.version.spec.task.gang:
+        if want.run is not None and not want.is_gang:
             _steer_retries(s, job, want, want.run, room)
+            members.keep_in_group(want, want.run, room)
         scopes = _scopes(s, job, framework)
         may_retry |= bool(scopes)
         if scopes and _may_commit(s, job, want, framework):
-            commit = _commit_gang if want.version.spec.task.gang else _commit
+            commit = _commit_gang if want.is_gang else _commit
             commit(s, job, want, framework, scopes)
         if want:
             _wake_after_maintenance(s, job, want, room)
@@ -183,9 +186,11 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_
         attempt = _new_attempt(s, want, slot.instance, task_id, agent, room)
         attempt.ports = claim.ports
         _take_index(s, job, want, attempt)
+        members.move(s, job, attempt)
         _store(s, job, attempt, claim)
         info = transaction.message.claims.add(task=template, operations=claim.operations).task
         tasks.fill_in(info, want.version, want.run, attempt, claim.resources)
+        members.introduce(info, job, attempt)
         task_ids.append(task_id)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
     if task_ids:
@@ -231,13 +236,16 @@ def _commit_gang(
     plans = (gangs.plan(s, job, version, room, booked=scope) for scope in scopes)
     if (plan := next((each for each in plans if each.members), None)) is None:
         return
-    members = [
-        _new_attempt(s, want, rank, s.new_task_id(job, run.number, rank), agent, room)
-        for rank, (agent, _) in enumerate(plan.members)
-    ]
+    launched = []
+    for rank, (agent, claim) in enumerate(plan.members):
+        task_id = s.new_task_id(job, run.number, rank)
+        launched.append(_new_attempt(s, want, rank, task_id, agent, room))
+        launched[-1].ports = claim.ports[: len(version.spec.task.ports)]
+        if retry := job.retries.get((run.number, version.revision, rank)):
+            launched[-1].failures = retry.failures
     transaction = link.commits.begin(room.view, job.name)
     transaction.message.gang = True
-    infos = _gang_tasks(tasks.template_for(job, want), version, run, members, plan)
+    infos = _gang_tasks(tasks.template_for(job, want), version, run, launched, plan)
     for info, (_, claim) in zip(infos, plan.members, strict=True):
         transaction.message.claims.add(task=info, operations=claim.operations)
     if (size := transaction.message.ByteSize()) > MAX_GANG_BYTES:
@@ -245,40 +253,47 @@ def _commit_gang(
         _fail(s, job, want, f"{reason}; shorten its command, variables or secrets")
         return
     claimed: dict[str, Resources] = {}
-    for attempt, (agent, claim) in zip(members, plan.members, strict=True):
+    is_independent = version.spec.task.gang is None
+    for attempt, (agent, claim) in zip(launched, plan.members, strict=True):
         room.take(agent, claim.taken)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
+        if is_independent:
+            _take_index(s, job, want, attempt)
         _store(s, job, attempt, claim)
-    # Store the run after its members. If the scheduler restarts between the writes, the gang counts
-    # as not launched, and the stored members are discarded.
-    run.next_index, run.message, want.slots = run.instances, "", []
-    s.save(job, run)
-    if run.submission is not None:
-        run.submission.hosts = [each.host for each in members]
-        s.ledger.save(run.submission)
-    link.commits.add(transaction, [each.task_id for each in members], claimed)
+    want.slots = []
+    if is_independent:
+        members.remember(s, job, run, [agent for agent, _ in plan.members])
+    else:
+        # Store the run after its members. If the scheduler restarts between the writes, the gang
+        # counts as not launched, and the stored members are discarded.
+        run.next_index, run.message = run.instances, ""
+        s.save(job, run)
+        if run.submission is not None:
+            run.submission.hosts = [each.host for each in launched]
+            s.ledger.save(run.submission)
+    link.commits.add(transaction, [each.task_id for each in launched], claimed)
     link.session.commit(transaction.message)
     demand.on_commit(s, framework)
 
 
 def _gang_tasks(
-    template: TaskInfo, version: Version, run: Run, members: list[Attempt], plan: gangs.Plan
+    template: TaskInfo, version: Version, run: Run, launched: list[Attempt], plan: gangs.Plan
 ) -> Iterator[TaskInfo]:
-    task = version.spec.task
-    assert task.gang is not None
-    [port] = plan.members[0][1].ports
+    task, ports = version.spec.task, plan.members[0][1].ports
+    # Only the leader of an independent gang has no extra port.
+    port = ports[-1] if task.gang else next(iter(ports), None)
     layout = GangLayout(
-        [Member(each.agent_id, each.host) for each in members],
+        [Member(each.agent_id, each.host) for each in launched],
         task.size,
         leader_port=port,
         attempt=run.restarts,
-        torch=task.gang.torch,
+        torch=task.gang is not None and task.gang.torch,
     )
-    for attempt, (_, claim) in zip(members, plan.members, strict=True):
+    for attempt, (_, claim) in zip(launched, plan.members, strict=True):
         info = copy.deepcopy(template)
         tasks.fill_in(info, version, run, attempt, claim.resources)
-        if task.bridged and attempt.index == 0:
-            tasks.map_port(info, port, port, "tcp")
+        if task.gang and task.bridged and attempt.index == 0:
+            tasks.map_port(info, ports[-1], ports[-1], "tcp")
         layout.apply(attempt.index, info)
         yield info
 
@@ -305,10 +320,28 @@ def _new_attempt(
         index=index,
         attributes={key: room.attributes(agent)[key] for key in version.spec.task.rules.max_per}
         or None,
-        healthy=None if version.spec.task.health else True,
+        # A batch task serves no requests, so nothing waits for its first health check.
+        healthy=None if version.spec.task.health and run is None else True,
     )
     attempt.confirmed = True
+    if run is not None and (submission := run.submission) and submission.is_attached:
+        attempt.warning = _maintenance_warning(s, version, agent)
+        if submission.framework_id != framework.id:
+            submission.framework_id = framework.id
+            s.ledger.save(submission)
     return attempt
+
+
+def _maintenance_warning(s: State, version: Version, agent: CellAgent) -> str:
+    period = maintenance_of(agent.unavailability)
+    if version.spec.timeout_s is not None or not period.is_pending(s.now.wall_s):
+        return ""
+    left_s = period.start_s - s.now.wall_s
+    when = f"in {format_duration(left_s)}" if left_s > 0 else "now"
+    return (
+        f"its agent is due for maintenance {when}, which may end the task; "
+        "with --time-limit, a task starts only where it can finish"
+    )
 
 
 def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:

@@ -173,15 +173,15 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
     """Build the `Need` for `count` instances of a version, without placement constraints."""
     spec, task, rank = version.spec, version.spec.task, ranks.rank_of(job)
     per_agent, same, same_is_preferred = 0, "", False
-    if task.gang:
-        same, same_is_preferred = task.gang.attribute, bool(task.gang.prefer_same)
-        limits = task.gang.per_agent, task.rules.max_per.get(HOSTNAME)
+    if (gang := task.start_gang if spec.starts_together(count) else None) is not None:
+        same, same_is_preferred = gang.attribute, bool(gang.prefer_same)
+        limits = gang.per_agent, task.rules.max_per.get(HOSTNAME)
         per_agent = min(filter(None, limits), default=0)
     return Need(
         job.name,
         task.size,
         count,
-        gang=task.gang is not None,
+        gang=gang is not None,
         per_agent=per_agent,
         max_task_s=spec.hard_limit_s,
         priority=rank.priority,
@@ -277,13 +277,13 @@ def _runs_anywhere(framework: Framework, want: Want) -> bool:
     task = want.version.spec.task
     if task.ports or _is_confined(framework, task):
         return False
-    return bool(task.gang) or all(each[1:] == _ANY_SLOT[1:] for each in want.slots)
+    return want.is_gang or all(each[1:] == _ANY_SLOT[1:] for each in want.slots)
 
 
 def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: Room) -> list[Need]:
     """Return the `Need`s for waiting instances that can run only on some agents."""
     task, placer = want.version.spec.task, Placer(s, job, want.version, room)
-    if task.gang:
+    if want.is_gang:
         return list(_gang_need(s, job, want, placer, room))
     kinds = Counter(slot if task.is_pinned else slot._replace(instance=0) for slot in want.slots)
     if want.more and not task.is_pinned:

@@ -46,7 +46,7 @@ def plan(
     `same` or `prefer_same`, agents are grouped by that attribute, and the groups are tried from the
     tightest fit.
     """
-    gang, size = version.spec.task.gang, version.spec.instances
+    gang, size = version.spec.task.start_gang, version.spec.instances
     assert gang is not None
     seed, anywhere = f"{job.id} {s.now.wall_s}", Placer(s, job, version, room.copy(), ended)
     anywhere.confine(booked)

@@ -174,7 +174,7 @@ class Placer:
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance's resources from an agent. `seed` randomizes the choice of ports."""
         task, free = self._task, self._room.free(agent)
-        ports = self._pick_ports(usable(free), seed) if task.ports or self._leads(slot) else []
+        ports = self._pick_ports(free, seed, slot) if task.ports or self._leads(slot) else []
         if self._leads(slot):
             # The heap of candidate agents has dropped the agents without a free port for the gang's
             # leader. Rebuild the heap, because the other members do not need that port.
@@ -302,7 +302,7 @@ class Placer:
                 if foreign := ranges.difference(missing, total):
                     return f"port {foreign[0][0]} is not among the ports {ranges.text(total)}"
                 return f"port {missing[0][0]} is in use"
-            if ranges.count(free) < ranges.count(self._fixed) + self._dynamic:
+            if ranges.count(free) < ranges.count(self._fixed) + self._dynamic + self._leads(slot):
                 return "too few free ports"
         for volume in task.volumes:
             volume_id = volume.id_for(slot.instance)
@@ -340,22 +340,22 @@ class Placer:
         for key in self._spread if stays else ():
             self._staying[key, attributes.get(key)] += count
 
-    def _pick_ports(self, free: Resources, seed: str) -> list[int]:
-        """Choose an instance's host ports.
+    def _pick_ports(self, free: Resources, seed: str, slot: Slot) -> list[int]:
+        """Choose an instance's host ports. The leader of a gang gets one more, which comes last.
 
         Dynamic ports start at a pseudo-random number, so that a stale route rarely leads to another
         service.
         """
-        spans = ranges.difference(free.ranges["ports"], self._fixed)
-        spans = dynamic_ports.preferred(spans, max(1, self._dynamic))
+        count = max(1, self._dynamic + self._leads(slot))
+        spans = ranges.difference(usable(free).ranges["ports"], self._fixed)
+        spans = dynamic_ports.preferred(spans, count)
         # Avoid the fixed ports of all jobs, because such a job may be about to start or restart.
         unnamed = ranges.difference(spans, self._s.fixed_ports())
-        spans = unnamed if ranges.count(unnamed) >= max(1, self._dynamic) else spans
+        spans = unnamed if ranges.count(unnamed) >= count else spans
         skipped = zlib.crc32(seed.encode()) % max(1, ranges.count(spans))
         numbers = islice(chain(*(range(a, b + 1) for a, b in spans * 2)), skipped, None)
-        if self._task.gang:
-            return [next(numbers)]
-        return [port.host or next(numbers) for port in self._task.ports]
+        ports = [port.host or next(numbers) for port in self._task.ports]
+        return [*ports, next(numbers)] if self._leads(slot) else ports
 
 
 def _excluded(agent: CellAgent, slot: Slot) -> str:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.spec.task import TaskSpec
 from mesos_py.base.spelling import did_you_mean
+from frameworks.jobs.protocol import FieldWarning
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import CommandInfo, TaskInfo
 
@@ -47,12 +48,15 @@ def doubts(job: Mapping[str, Any], task: TaskSpec) -> Iterator[str]:
         if len(text.split()) != 1:
             continue
         if found := [name for name in Template(text).get_identifiers() if name in known]:
-            yield f"{where}: {text!r}: ${found[0]} stays as text without expand_variables = true"
+            warning = f"{text!r}: ${found[0]} stays as text without expand_variables = true"
         elif "env." in where and (other := _BRACED.search(text)):
-            yield (
-                f"{where}: {other[0]} stays as text; copy a local variable with secret_env, "
+            warning = (
+                f"{other[0]} stays as text; copy a local variable with secret_env, "
                 "or write expand_variables = false if the text is intended"
             )
+        else:
+            continue
+        yield FieldWarning(f"{where}: {warning}", "expand_variables")
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:

@@ -17,6 +17,9 @@ class Gang(NamedTuple):
 
     `same` and `prefer_same` name an agent attribute, such as a rack. All members must (`same`) or
     should (`prefer_same`) run on agents with the same value. At most one of the two is set.
+
+    The members of an `independent` gang only start together. After that they are the indices of an
+    ordinary run, which fail and restart separately.
     """
 
     per_agent: int
@@ -24,6 +27,7 @@ class Gang(NamedTuple):
     until_leader_exits: bool
     same: str
     prefer_same: str
+    independent: bool = False
 
     @property
     def attribute(self) -> str:
@@ -47,7 +51,11 @@ def parse_gang(value: object, network: str) -> Gang | None:
         fields.boolean("gang.until_leader_exits", given.get("until_leader_exits", False)),
         fields.name("gang.same", given["same"]) if "same" in given else "",
         fields.name("gang.prefer_same", given["prefer_same"]) if "prefer_same" in given else "",
+        fields.boolean("gang.independent", given.get("independent", False)),
     )
+    if gang.independent:
+        reason = "cannot be combined with gang.independent"
+        fields.refuse(given, ("per_agent", "torch", "until_leader_exits"), reason, "gang.")
     if gang.same:
         fields.refuse(given, ("prefer_same",), "cannot be combined with gang.same", "gang.")
     if gang.torch and network != "host":

@@ -45,11 +45,13 @@ MAX_LABEL_BYTES: Final = 16 * 1024 * 1024
 _NAME_PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 # The time that the default `update.deadline` allows for a launch, before `health.grace` begins.
 _LAUNCH_S: Final = 180.0
-_SERVICE_FIELDS: Final = ("ports", "health", "drain", "update", "backoff")
+_USUAL_RETRIES: Final = RetryPolicy()
+_SERVICE_FIELDS: Final = ("drain", "update", "backoff")
 _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
     *("rerun", "preemption_signal", "interactive", "terminal", "notify", "outputs"),
+    *("retry_delay", "pipe"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -58,7 +60,7 @@ FIELDS: Final = (
     *("kill_grace", "after", "require", "avoid", "compat_env", "containerizer", "registry_config"),
     *("priority", "kill_signal", "rlimits", *_COUNTED_FIELDS, *_SERVICE_FIELDS, *_BATCH_FIELDS),
     *("files", "files_digest", "templates", "expand_variables", "setup", "sidecars", "kill_mode"),
-    *("project", "venv"),
+    *("project", "venv", "ports", "health"),
 )
 _INAPPLICABLE: Final = {
     SERVICE: _BATCH_FIELDS,
@@ -125,11 +127,19 @@ class JobSpec:
     kill_mode: str = DEFAULT_KILL_MODE
     interactive: bool = False
     notify: Notify = SILENT
+    retry_delay_s: float = _USUAL_RETRIES.first_delay_s
+
+    def starts_together(self, waiting: int) -> bool:
+        """Return whether this many waiting instances must start at once, or not at all."""
+        is_whole = self.task.start_gang is not None and waiting == self.instances
+        return is_whole or self.task.gang is not None
 
     @property
     def pausable_by_default(self) -> bool:
-        """The default of `pausable`: true for batch jobs, except gangs and short jobs."""
-        return self.type == BATCH and self.task.gang is None and not is_short(self.hard_limit_s)
+        """The default of `pausable`: true for batch jobs, except gangs, servers and short jobs."""
+        task = self.task
+        is_excluded = task.start_gang or task.ports or task.health or is_short(self.hard_limit_s)
+        return self.type == BATCH and not is_excluded
 
     @property
     def hard_limit_s(self) -> float | None:
@@ -139,7 +149,9 @@ class JobSpec:
     @property
     def retry_policy(self) -> RetryPolicy:
         """The rules for retrying a batch task."""
-        return RetryPolicy(self.retries, restartable=True, rerun=self.rerun)
+        first_s = self.retry_delay_s
+        max_s = max(first_s, _USUAL_RETRIES.max_delay_s)
+        return RetryPolicy(self.retries, first_s, max_s, restartable=True, rerun=self.rerun)
 
 
 def parse_job(document: object) -> JobSpec:
@@ -156,6 +168,7 @@ def parse_job(document: object) -> JobSpec:
     low, high = (1, MAX_BATCH_INSTANCES) if kind == BATCH else (0, MAX_SERVICE_INSTANCES)
     spread = job.get("spread", [] if kind == BATCH else "hostname")
     timeout_s = _optional_duration(job, "timeout", MIN_TIME_LIMIT_S)
+    is_served = task.ports and kind != BATCH
     spec = JobSpec(
         name=name,
         type=kind,
@@ -167,7 +180,7 @@ def parse_job(document: object) -> JobSpec:
         after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_reference),
         replace_after_s=_replace_after(job, task),
         spread=fields.items("spread", _listed(spread), MAX_RULES, fields.name),
-        drain_s=job_fields.duration("drain", job.get("drain", "5s" if task.ports else "0s")),
+        drain_s=job_fields.duration("drain", job.get("drain", "5s" if is_served else "0s")),
         update=_update(job.get("update", {}), kind, task),
         parallel=fields.integer("parallel", job.get("parallel", high), 1, high),
         retries=fields.integer("retries", job.get("retries", 0), 0, 1000),
@@ -190,6 +203,9 @@ def parse_job(document: object) -> JobSpec:
         ),
         max_failures=fields.integer("max_failures", job.get("max_failures", high), 1, high),
         backoff=parse_backoff(job["backoff"]) if "backoff" in job else DEFAULT_BACKOFF,
+        retry_delay_s=job_fields.duration(
+            "retry_delay", job.get("retry_delay", _USUAL_RETRIES.first_delay_s)
+        ),
     )
     _check_combinations(job, spec)
     check_label_size(spec, spec.instances)
@@ -249,7 +265,9 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
     if spec.task.has_terminal:
         fields.refuse(job, ("setup", "sidecars"), "cannot be combined with terminal")
     if spec.task.gang:
-        fields.refuse(job, ("parallel", "max_failures"), "cannot be combined with gang")
+        fields.refuse(job, ("max_failures",), "cannot be combined with gang")
+    if spec.task.start_gang:
+        fields.refuse(job, ("parallel",), "cannot be combined with gang")
         if spec.instances > MAX_MEMBERS:
             raise InvalidValue(
                 "instances", spec.instances, f"a gang may have at most {MAX_MEMBERS}"

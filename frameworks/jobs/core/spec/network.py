@@ -16,6 +16,7 @@ from mesos_py.model.check_specs import host_header
 from mesos_py.v1.types_pb2 import HealthCheck
 
 MAX_PORTS: Final = 16
+MAX_BATCH_PORTS: Final = 1000
 _PORT_NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,63}")
 _PORT_FIELDS: Final = ("name", "host", "container", "protocol", "service", "labels")
 _PROTOCOLS: Final = ("tcp", "udp", "tcp,udp")
@@ -79,6 +80,14 @@ def parse_ports(value: object) -> tuple[Port, ...]:
     return ports
 
 
+def ports_of(job: Mapping[str, Any]) -> tuple[Port, ...]:
+    """Validate a job's `ports`. A batch job gives a count, and its ports are named 0, 1, etc."""
+    if job.get("type") != "batch":
+        return parse_ports(job.get("ports", []))
+    count = fields.integer("ports", job.get("ports", 0), 0, MAX_BATCH_PORTS)
+    return tuple(Port(str(position), 0, 0, "tcp", 0, {}) for position in range(count))
+
+
 def _port(where: str, value: object) -> Port:
     given = fields.table(where, value, _PORT_FIELDS)
     name = given.get("name")
@@ -91,6 +100,12 @@ def _port(where: str, value: object) -> Port:
     protocol = fields.choice(f"{where}.protocol", given.get("protocol", "tcp"), *_PROTOCOLS)
     labels = fields.texts(f"{where}.labels", given.get("labels", {}))
     return Port(name, host, container, protocol, service, labels)
+
+
+def parse_batch_health(value: object, ports: Sequence[Port]) -> Health:
+    """Validate the `health` table of a batch job, whose agent kills a task that fails its check."""
+    known = (*_PROBES, "port", *_HTTP_FIELDS, *_TIMING, "failures")
+    return Health(*_check_and_port(fields.table("health", value, known), ports))
 
 
 def parse_health(value: object, ports: Sequence[Port], *, is_marathon: bool = False) -> Health:

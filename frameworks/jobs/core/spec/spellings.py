@@ -183,7 +183,7 @@ def _all(rule: _Rule, keys: str) -> dict[str, _Rule]:
     return dict.fromkeys(keys.split(), rule)
 
 
-_GANG: Final = _table({"per_agent": _number} | _all(_boolean, "torch until_leader_exits"))
+_GANG: Final = _table({"per_agent": _number} | _all(_boolean, "torch until_leader_exits independent"))
 _SCHEDULE: Final = _table(
     {"cron": cron_spellings.cron, "timezone": cron_spellings.time_zone, "overlap": _lower}
     | _all(_duration, "every late")
@@ -198,8 +198,8 @@ _JOB: Final = _table(
         **_all(_lower, "type containerizer compat_env kill_mode"),
         **_all(_number, "instances gpus parallel retries max_failures priority"),
         **_all(_boolean, "paused preemptible pausable wait_for_dependents expand_variables rerun"),
-        **_all(_boolean, "interactive terminal notify project venv"),
-        **_all(_duration, "kill_grace drain timeout delete_after"),
+        **_all(_boolean, "interactive terminal notify project venv pipe"),
+        **_all(_duration, "kill_grace drain timeout delete_after retry_delay"),
         **_all(_listed(), "mounts secret_env outputs"),
         **_all(_entries(_pattern), "require avoid"),
         **_all(_entries(_number), "max_per resources"),
@@ -216,7 +216,7 @@ _JOB: Final = _table(
         "replace_after": _duration_or_never,
         "uris": _listed(_table(_all(_boolean, "extract executable cache"))),
         "docker": _table(_all(_boolean, "force_pull privileged") | {"parameters": _listed()}),
-        "ports": _listed(_PORT),
+        "ports": lambda value: _listed(_PORT)(_number(value)),
         "health": _table(
             _all(_duration, "delay interval timeout grace")
             | {"follow_redirects": _boolean, "restart_after": _duration_or_never}

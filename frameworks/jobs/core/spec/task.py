@@ -13,8 +13,9 @@ from frameworks.jobs.core.spec.gang import Gang, parse_gang
 from frameworks.jobs.core.spec.network import (
     Health,
     Port,
+    parse_batch_health,
     parse_health,
-    parse_ports,
+    ports_of,
 )
 from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.rules import Rules, parse_rules
@@ -64,12 +65,20 @@ class TaskSpec:
     health: Health | None
     rules: Rules
     compat_env: str | None
-    gang: Gang | None
+    # The gang whose members start together. See also `gang`.
+    start_gang: Gang | None
     setup: tuple[Process, ...]
     sidecars: tuple[Process, ...]
     has_terminal: bool
     has_venv: bool
     outputs: tuple[str, ...]
+    # Whether the task writes to pipes. If None, the command's text decides.
+    pipe: bool | None
+
+    @cached_property
+    def gang(self) -> Gang | None:
+        """The gang whose members also fail and restart together."""
+        return None if self.start_gang and self.start_gang.independent else self.start_gang
 
     @cached_property
     def runtime(self) -> Runtime | None:
@@ -109,10 +118,9 @@ class TaskSpec:
 
 def parse_task(job: Mapping[str, Any]) -> TaskSpec:
     """Read the task's fields from a job's table."""
-    ports = parse_ports(job.get("ports", []))
+    ports = ports_of(job)
     network = _network(job, ports)
     env = parse_variables("env", job.get("env", {}), ports)
-    is_marathon = job.get("compat_env") == "marathon"
     setup, sidecars = parse_processes(job, partial(parse_variables, ports=ports))
     if "registry_config" in job:
         _check_registry_config(job["registry_config"])
@@ -139,18 +147,23 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         templates=_templates(job, ports),
         expands_variables=fields.boolean("expand_variables", job.get("expand_variables", False)),
         ports=ports,
-        health=parse_health(job["health"], ports, is_marathon=is_marathon)
-        if "health" in job
-        else None,
+        health=_health(job, ports) if "health" in job else None,
         rules=parse_rules(job),
         compat_env=_compat_env(job["compat_env"]) if "compat_env" in job else None,
-        gang=parse_gang(job.get("gang", False), network),
+        start_gang=parse_gang(job.get("gang", False), network),
         setup=setup,
         sidecars=sidecars,
         has_terminal=fields.boolean("terminal", job.get("terminal", False)),
         has_venv=has_venv(job),
         outputs=parse_outputs(job),
+        pipe=fields.boolean("pipe", job["pipe"]) if "pipe" in job else None,
     )
+
+
+def _health(job: Mapping[str, Any], ports: Sequence[Port]) -> Health:
+    if job["type"] == "batch":
+        return parse_batch_health(job["health"], ports)
+    return parse_health(job["health"], ports, is_marathon=job.get("compat_env") == "marathon")
 
 
 def parse_variables(where: str, value: object, ports: Sequence[Port] = ()) -> dict[str, str]:

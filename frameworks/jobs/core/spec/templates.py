@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from frameworks.jobs.core.spec.network import ports_of
 from frameworks.jobs.core.spec.paths import task_path
 from frameworks.jobs.core.spec.volume import parse_volumes
 from mesos_py.base.spelling import did_you_mean
@@ -114,7 +115,7 @@ def _template(job: Mapping[str, Any], where: str, value: object) -> Template:
 
 def _check_keys(job: Mapping[str, Any], where: str, name: str, named: References) -> None:
     known = {
-        "ports": [each["name"] for each in job.get("ports", ())],
+        "ports": [each.name for each in ports_of(job)],
         "secrets": [*job.get("secret_env", ()), *job.get("secret_files", ())],
     }
     for table, key, line in named.keys:

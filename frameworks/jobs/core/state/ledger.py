@@ -10,7 +10,7 @@ from typing import Final
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.budget import Budget
 from frameworks.jobs.core.state.records import Job, Version
-from frameworks.jobs.core.state.submission import RUN, Result, Submission
+from frameworks.jobs.core.state.submission import RUN, Ending, Result, Submission
 from mesos_py.errors import InvalidValue
 from mesos_py.model.job_credentials import credential_key
 
@@ -19,14 +19,22 @@ MAX_OWNER_ACTIVE_BYTES: Final = 64 * 1024 * 1024
 MAX_HISTORY_BYTES: Final = 64 * 1024 * 1024
 # The storage that an active submission reserves for the future result of each index.
 RESULT_BYTES: Final = 256
+# An attached submission forgets its oldest endings beyond this number.
+MAX_ENDINGS: Final = 50_000
+
 _NEXT_KEY: Final = f"{store.SUBMISSIONS}next"
 _RECORD: Final = f"{store.SUBMISSIONS}record/"
 # Marks a submission whose results are being deleted, which takes several writes.
 _FORGOTTEN: Final = "forgotten"
+_ENDING: Final = "ending/"
 
 
 def _key(number: int, index: int | None = None) -> str:
     return f"{_RECORD}{number:012}" + ("" if index is None else f"/{index}")
+
+
+def _ending_key(number: int, serial: int) -> str:
+    return f"{_key(number)}/{_ENDING}{serial:012}"
 
 
 def charge_for(submission: Submission, version: Version) -> int:
@@ -35,7 +43,8 @@ def charge_for(submission: Submission, version: Version) -> int:
     Files that submissions share are counted separately.
     """
     stored = len(store.encode(submission)) + len(store.encode(version))
-    return max(store.MIN_JOB_BYTES, stored + RESULT_BYTES * submission.count)
+    endings = submission.count * submission.members if submission.is_attached else 0
+    return max(store.MIN_JOB_BYTES, stored + RESULT_BYTES * (submission.count + endings))
 
 
 def _attach(job: Job, submission: Submission | None) -> None:
@@ -48,6 +57,7 @@ class Ledger:
     """The submissions by number, in ascending order.
 
     Attributes:
+        changes: A number that grows whenever a submission changes, even if only in memory.
         unfinished: The numbers of the submissions that have not ended.
         active: The storage used by each active submission and by each shared file.
         history: The storage used by each ended submission.
@@ -68,7 +78,7 @@ class Ledger:
         self.waiters: dict[tuple[int, int | None], dict[Job, None]] = {}
         self._numbers = list(self.all)
         self._requests = {(e.owner, e.request_id): e for e in self.all.values() if e.request_id}
-        self._changes = 0
+        self.changes = 0
         for each in sorted(self.all.values(), key=lambda each: each.end_s or 0):
             if (job := self.job_of(each)) is not None:
                 _attach(job, each)
@@ -121,12 +131,21 @@ class Ledger:
 
     def touch(self, submission: Submission) -> None:
         """Tell long polls that a submission has changed."""
-        submission.stamp = self._changes = self._changes + 1
+        submission.stamp = self.changes = self.changes + 1
 
     def save(self, submission: Submission, index: int | None = None) -> None:
         """Store a submission's own record, or store or delete the result of an index."""
         record = submission if index is None else submission.results.get(index)
         self._journal.put(_key(submission.number, index), record)
+        self.touch(submission)
+
+    def add_ending(self, submission: Submission, ending: Ending) -> None:
+        """Store how a task of an attached submission ended."""
+        serial, endings = submission.next_ending, submission.endings
+        endings[serial] = ending
+        self._journal.put(_ending_key(submission.number, serial), ending)
+        if endings.pop(serial - MAX_ENDINGS, None) is not None:
+            self._journal.put(_ending_key(submission.number, serial - MAX_ENDINGS), None)
         self.touch(submission)
 
     def set_token(self, submission: Submission, token: str) -> None:
@@ -172,7 +191,8 @@ class Ledger:
 
 
 def _keys_of(submission: Submission) -> Iterator[str]:
-    return (_key(submission.number, index) for index in (*submission.results, None))
+    yield from (_ending_key(submission.number, serial) for serial in submission.endings)
+    yield from (_key(submission.number, index) for index in (*submission.results, None))
 
 
 def _load(records: Mapping[str, bytes]) -> dict[int, Submission]:
@@ -181,7 +201,9 @@ def _load(records: Mapping[str, bytes]) -> dict[int, Submission]:
         number, _, index = key.removeprefix(_RECORD).partition("/")
         try:
             values = json.loads(records[key])
-            if index:
+            if index.startswith(_ENDING):
+                found[int(number)].endings[int(index.removeprefix(_ENDING))] = Ending(**values)
+            elif index:
                 found[int(number)].results[int(index)] = Result(**values)
             else:
                 found[int(number)] = Submission(**values)

@@ -259,6 +259,8 @@ class Attempt:
     extended_s: float = 0.0
     # Whether the task has moved to its revision in place, and may still lack the edited templates.
     is_reloading: bool = False
+    # Whether the client of an attached run has sent the task all of its standard input.
+    has_input: bool = False
     has_reloaded: bool = field(default=False, init=False)
     preparation: Preparation | None = field(default=None, init=False)
     # Whether the run has counted this attempt as a success or a failure.
@@ -272,6 +274,8 @@ class Attempt:
     paused_s: float = field(default=0.0, init=False)
     pause_reported_s: float = field(default=0.0, init=False)
     message: str = field(default="", init=False)
+    # The latest warning for the person who follows the task, such as a process that was OOM-killed.
+    warning: str = field(default="", init=False)
     # What the task's launch is waiting for on the agent.
     wait_reason: str = field(default="", init=False)
     # Whether the task was launched, or reported by the master, during the current subscription.
@@ -409,6 +413,10 @@ class Run:
     outputs_warning: str = ""
     # For each event, when the owner was last notified, and of which time limit.
     notified: dict[str, list[float]] | None = None
+    # For an independent gang: the agent ID and host of each member's latest launch, and the value
+    # of the attribute in `gang.same`.
+    members: Sequence[Sequence[str]] = ()
+    same_value: str | None = None
     submission: Submission | None = field(default=None, init=False)
     # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)
@@ -525,6 +533,11 @@ class Want:
     more: Sequence[int] = range(0)
     # The endpoints for the instances' templates, as in `TaskTemplates.endpoints`.
     endpoints: str = ""
+
+    @property
+    def is_gang(self) -> bool:
+        """Whether the instances must start at once, or not at all."""
+        return self.version.spec.starts_together(len(self))
 
     @property
     def indices(self) -> list[tuple[int, int]]:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from frameworks.jobs.core.state.records import Attempt, Job, Run
 from frameworks.jobs.core.state.state import State
-from frameworks.jobs.core.state.submission import Result
+from frameworks.jobs.core.state.submission import Ending, Result
 from mesos_py.base.consumption import utilization
 from mesos_py.model import task_states
 from mesos_py.scheduler import outcomes
@@ -21,6 +21,8 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     """
     if (run := job.runs.get(attempt.run)) is None or run.submission is None:
         return
+    if run.submission.is_attached and not outcomes.never_arrived(status, ran=attempt.ran):
+        s.ledger.add_ending(run.submission, _ending_of(s, job, run, attempt, status))
     if job.version_of(attempt).spec.task.gang:
         # Record a gang's result here only if its run was stopped. `record_verdict` handles the
         # other cases.
@@ -34,6 +36,36 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     else:
         state = "succeeded" if status.state == task_states.TASK_FINISHED else "failed"
         _store(s, job, attempt, status, state, _cause_of(status))
+
+
+def _ending_of(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> Ending:
+    task = attempt.task_id.removeprefix(job.task_prefix)
+    ending = Ending(task, attempt.index, attempt.agent_id, attempt.host)
+    ending.outputs_warning = status.outputs_warning
+    if status.state != task_states.TASK_FINISHED:
+        ending.state, ending.message = task_states.short_name(status.state), attempt.message
+        ending.ran = attempt.ran or status.HasField("exit_status")
+        ending.kind = _kind_of(attempt, status)
+    if run.end_s is not None:
+        return ending
+    if run.verdict in (Verdict.RETRY, Verdict.RESTART):
+        ending.delay_s = max(0.0, round(run.not_before_s - s.now.wall_s, 3))
+    elif retry := job.retries.get((attempt.run, attempt.revision, attempt.index)):
+        ending.delay_s = retry.delay_s
+    return ending
+
+
+def _kind_of(attempt: Attempt, status: TaskStatus) -> str:
+    if status.state in outcomes.AGENT_LOST:
+        return "lost"
+    if attempt.stopping:
+        return "stopped"
+    if outcomes.is_overdue(status):
+        return "timeout"
+    if outcomes.is_maintenance(status):
+        return "maintenance"
+    has_exited = status.exit_status.HasField("exit_code") and _cause_of(status) == "exit"
+    return "exit" if has_exited else "other"
 
 
 def record_usage(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:

@@ -6,6 +6,7 @@ the registry, and fields with `init=False` are not.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -40,6 +41,32 @@ class Result:
     usage: Sequence[float] = ()
     # The peak memory of a GPU in bytes, and the measured and the busy GPU seconds.
     gpu_usage: Sequence[float] = ()
+
+
+@dataclass(slots=True)
+class Ending:
+    """How one task of an attached submission ended.
+
+    A `Result` covers only the latest attempt at an index. The client that follows the submission
+    must learn of every task, even after a long sleep, so that it can print all output.
+    """
+
+    # As in `Result`.
+    task: str
+    index: int
+    agent_id: str
+    host: str
+    # The task's last state, without "TASK_", and why it ended unless it succeeded.
+    state: str = "FINISHED"
+    message: str = ""
+    # Whether the task started a process.
+    ran: bool = True
+    # "exit" if the process exited by itself, "stopped" if the scheduler stopped the task, "lost" if
+    # its agent is out of reach, "maintenance", "timeout", or "other".
+    kind: str = "exit"
+    # How long the index or gang waits before it runs again, or None if it does not run again.
+    delay_s: float | None = None
+    outputs_warning: str = ""
 
 
 @dataclass(eq=False, slots=True)
@@ -98,7 +125,22 @@ class Submission:
     name_limit_from: int = 0
     # As in `Run`. The outputs outlive the job and its runs.
     outputs_warning: str = ""
+    # The Unix time at which the submission is cancelled unless it has ended, or 0.
+    cancel_at_s: float = 0.0
+    # Whether a client follows the output, whether that client sends the tasks' standard input, and
+    # the rows and columns of the tasks' terminal, if they have one.
+    is_attached: bool = False
+    has_stdin: bool = False
+    tty: Sequence[int] = ()
+    # How long the submission outlasts a silent client, or None for no limit.
+    lease_s: float | None = None
+    # For an attached submission, the framework of its latest task.
+    framework_id: str = ""
     results: dict[int, Result] = field(default_factory=dict, init=False)
+    # The latest endings of an attached submission's tasks, by consecutive serial numbers.
+    endings: dict[int, Ending] = field(default_factory=dict, init=False)
+    # The monotonic time at which the client last renewed its lease.
+    renewed_s: float = field(default=-math.inf, init=False)
     # The approximate size of the submission's record in bytes, without its results.
     size: int = field(default=0, init=False)
     # The value of the change counter of `Ledger` when this submission last changed.
@@ -108,6 +150,11 @@ class Submission:
     def payer(self) -> str:
         """The owner or Unix user whose storage limit the submission counts against."""
         return payer_of(self.owner, self.user)
+
+    @property
+    def next_ending(self) -> int:
+        """The serial number that the next ending gets."""
+        return next(reversed(self.endings), -1) + 1
 
     def order(self, priority: int, is_interactive: bool) -> tuple[float, ...]:
         """Return the sort key among the owner's waiting submissions."""

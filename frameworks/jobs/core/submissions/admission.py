@@ -55,6 +55,7 @@ def _shape(job: Job, want: Want) -> Hashable:
         # the job its own queue.
         return job.id
     rules = tuple(task.rules.require.items()), tuple(task.rules.avoid.items()), task.rules.gpu_model
-    agents = task.size, rules, task.runtime, task.gang and (task.gang, len(want))
+    gang = task.start_gang and (task.start_gang, len(want))
+    agents = task.size, rules, task.runtime, len(task.ports), gang
     rank = job.spec.priority, job.spec.preemptible, job.spec.interactive
     return want.version.account, agents, spec.hard_limit_s, rank

@@ -48,6 +48,8 @@ def _end(s: State, job: Job, run: Run) -> None:
     assert submission is not None
     submission.end_s, submission.message = round(s.now.wall_s, 3), run.message
     submission.state = "cancelled" if run.state == "stopped" else run.state
+    # These limits belong to the command that submitted the run, and do not apply to a requeue.
+    submission.cancel_at_s, submission.lease_s = 0.0, None
     if submission.token:
         s.ledger.set_token(submission, "")
     s.ledger.save(submission)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from frameworks.jobs.core.api.inputs import query_of
-from frameworks.jobs.core.api.submissions import actions, queries, submitting
+from frameworks.jobs.core.api.submissions import actions, following, queries, submitting
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.state.state import State
@@ -19,7 +19,7 @@ def _limits(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
 
 
 # The listing is routed separately, because it is the only read that a job's credential may make.
-_READS: Final = {"/submissions/limits": _limits}
+_READS: Final = {"/submissions/limits": _limits, "/submissions/tasks": following.changes}
 READ_PATHS: Final = ("/submissions", *_READS)
 
 

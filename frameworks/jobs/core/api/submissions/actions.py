@@ -16,7 +16,7 @@ from frameworks.jobs.core.state import index_sets
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
 from frameworks.jobs.core.state.submission import RUN, Submission
-from frameworks.jobs.core.submissions import cancelling, holds, reruns
+from frameworks.jobs.core.submissions import cancelling, deadlines, holds, reruns
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, shortened
@@ -141,6 +141,8 @@ def _requeue(call: _Call) -> Json:
     if job is None or job.deleting:
         raise Conflict(f"submission {number}: its definition has been deleted; submit it again")
     run = job.runs[RUN]
+    if call.progress.submission.has_stdin and run.end_s is not None:
+        raise Conflict(f"submission {number} read the input of its `run -i`; run that again")
     access.require_launch(s, call.caller, reruns.version_for(job, run))
     cancelled = index_sets.unpack(run.cancelled)
     # A program that requeues itself on its stop signal must not undo a cancellation.
@@ -229,6 +231,14 @@ def _update(call: _Call) -> Json:
     return {"count": len(call.in_state("pending", "running"))}
 
 
+def _renew(call: _Call) -> Json:
+    """Note that the client of an attached submission is alive, and which tasks have its input."""
+    fed = fields.items("fed", call.body.get("fed", []), MAX_BATCH, fields.text)
+    if call.job is not None:
+        deadlines.renew(call.s, call.job, fed)
+    return {"count": 0}
+
+
 # The actions that a task may apply to its own submission.
 FOR_TASKS: Final = ("cancel", "requeue", "signal", "note")
 # Maps each action to its handler and the body fields that the handler accepts.
@@ -242,4 +252,5 @@ ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
     "defer": (_defer, ("start_at",)),
     "front": (_front, ()),
     "update": (_update, updating.KEYS),
+    "renew": (_renew, ("fed",)),
 }

@@ -11,9 +11,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, changes, definitions, dry_run, proposals
 from frameworks.jobs.core.api.inputs import body_of
-from frameworks.jobs.core.api.submissions import queries
+from frameworks.jobs.core.api.submissions import following, queries
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
@@ -23,7 +24,7 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
 from frameworks.jobs.core.submissions import conditions, endings, holds
-from frameworks.jobs.protocol import field_of
+from frameworks.jobs.protocol import FieldWarning, field_of
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.config.types import duration_text
@@ -42,7 +43,7 @@ _MAX_STEM: Final = 40
 _KEYS: Final = (
     *("job", "secrets", "defaults", "files_user", "dry_run"),
     *("job_name", "after", "details", "credential", "hold", "start_at", "front"),
-    *("nice", "name_limit", "name_limit_from"),
+    *("nice", "name_limit", "name_limit_from", "cancel_after", "attach"),
 )
 
 
@@ -72,22 +73,30 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     access.require_launch(s, caller, version)
     shared_files.mark(version)
     submission = _record(s, caller, body, name, job, version)
+    if "cancel_after" in body:
+        limit_s = job_fields.duration("cancel_after", body["cancel_after"])
+        submission.cancel_at_s = round(s.now.wall_s + limit_s, 3)
+    if "attach" in body:
+        following.attach(s, submission, version.spec, body["attach"])
     warnings += intake.doubts(document, spec) + proposals.advice(scheduler, version)
     warnings += proposals.volume_obstacles(s, caller, job, version)
-    warnings += [proposals.NOT_DURABLE] * (not scheduler.durable)
+    warnings += [FieldWarning(proposals.NOT_DURABLE, "master")] * (not scheduler.durable)
     access.require_framework(s, version)
     access.require_queue_space(s, submission, version)
     if fields.boolean("dry_run", body.get("dry_run", False)):
         plan = dry_run.unplaced(s, job, version)._asdict() | {"user": version.user}
-        return plan | {"warnings": warnings + dry_run.unknown_attributes(s, version)}
+        return plan | _warning_keys(warnings + dry_run.unknown_attributes(s, version))
     s.files.hold(job, version)
     outcome = proposals.install(s, caller, proposals.Proposal(job, version, warnings, 0))
     s.ledger.add(submission, job)
     endings.activate(s, submission)
     changes.finish(s, caller, job, "apply", outcome)
-    reply = {"number": submission.number, "job": job.name, "warnings": outcome.warnings}
-    about = {text: field for text in outcome.warnings if (field := field_of(text))}
-    return reply | {"warning_fields": about} if about else reply
+    return {"number": submission.number, "job": job.name} | _warning_keys(outcome.warnings)
+
+
+def _warning_keys(warnings: Sequence[str]) -> Json:
+    about = {text: field for text in warnings if (field := field_of(text))}
+    return {"warnings": warnings} | ({"warning_fields": about} if about else {})
 
 
 def _default_limit_s(s: State, version: Version) -> float:
