@@ -5,29 +5,26 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from frameworks.flow.core.demand import Pace
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.policies.base import Policy
 from frameworks.flow.service.api import listening
 from frameworks.flow.service.engine import Engine
+from frameworks.flow.service.loop import SchedulingLoop
 from frameworks.flow.service.store import Store
 from frameworks.flow.solvers.race import Solver
 from mesos_py.base import gc_tuning
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.signals import on_ending_signals
 from mesos_py.errors import Conflict, InvalidValue, Refused
-from mesos_py.model.task_states import TERMINAL
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
-from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo
 from mesos_py.version import VERSION
 
@@ -35,8 +32,6 @@ T = TypeVar("T")
 log = logs.get("flow")
 
 FAILOVER_S: Final = 7 * 24 * 3600.0
-# Costs and backoffs change with time, so rounds also run without events.
-TICK_S: Final = 1.0
 
 
 @dataclass(frozen=True)
@@ -93,11 +88,8 @@ class _Server:
     ) -> None:
         self._settings, self._engine, self._store, self._worker = settings, engine, store, worker
         self._client: SchedulerClient | None = None
-        self._events: list[Event] = []
-        self._wake = asyncio.Event()
+        self._loop = SchedulingLoop(engine, self._call)
         self._stopping = asyncio.Event()
-        self._subscribed = False
-        self._pace = Pace()
 
     async def run(self) -> None:
         settings = self._settings
@@ -109,7 +101,7 @@ class _Server:
                 try:
                     await self._subscribe(await self._call(self._store.framework_id))
                 except Refused as error:
-                    if self._subscribed or not is_framework_removed(error):
+                    if self._loop.subscribed or not is_framework_removed(error):
                         raise
                     log.warning("the master has removed the framework; registering a new one")
                     await self._subscribe(await self._call(self._store.renew_framework_id))
@@ -120,7 +112,7 @@ class _Server:
     async def _request(self, function: Callable[..., T], *args: Any, changes: bool = False) -> T:
         result = await self._call(function, *args)
         if changes:
-            self._wake.set()
+            self._loop.wake()
         return result
 
     def _facts(self) -> dict[str, Any]:
@@ -148,16 +140,7 @@ class _Server:
         client.set_needs_offers(False)
         client.watch_cell()
         async with client:
-            work = self._receive(client), self._run_rounds(client), self._stopping.wait()
-            tasks = [asyncio.create_task(each) for each in work]
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-            # In this order, the master's own error comes before those that it causes.
-            for task in tasks:
-                if task in done:
-                    task.result()
+            await self._loop.run(client, until=self._stopping.wait())
             # An empty queue has no use for its framework, which would linger for a week.
             idle = client.connected and not len(self._engine.queue.planner.tasks)
             if idle and (idle := await self._call(self._release_framework)):
@@ -169,41 +152,3 @@ class _Server:
             return False
         self._store.renew_framework_id()
         return True
-
-    async def _receive(self, client: SchedulerClient) -> None:
-        async for event in client:
-            if event.type == Event.OFFERS:
-                client.decline_offers(event.offers.offers)
-            elif event.type == Event.REFUSED:
-                log.warning("the master refused a call", error=event.refused.message)
-            elif event.type == Event.SUBSCRIBED:
-                self._subscribed = True
-            self._events.append(event)
-            self._wake.set()
-
-    async def _run_rounds(self, client: SchedulerClient) -> None:
-        while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TICK_S):
-                    await self._wake.wait()
-            self._wake.clear()
-            events, self._events = self._events, []
-            kills = await self._call(self._engine.apply, events)
-            statuses = [each.update.status for each in events if each.type == Event.UPDATE]
-            client.acknowledge(statuses)
-            _kill(client, kills)
-            if any(each.type == Event.SUBSCRIBED for each in events):
-                client.reconcile_tasks(await self._call(self._engine.launched), until_answered=True)
-            if (view := client.cell()) is not None:
-                transactions, kills = await self._call(self._engine.schedule, view)
-                _kill(client, kills)
-                for transaction in transactions:
-                    client.commit(transaction)
-            ended = sum(each.state in TERMINAL for each in statuses)
-            if client.connected and self._pace.take_turn(time.monotonic(), ended):
-                client.request_resources(await self._call(self._engine.needs))
-
-
-def _kill(client: SchedulerClient, tasks: list[tuple[str, str]]) -> None:
-    for task_id, agent_id in tasks:
-        client.kill_task(task_id, agent_id or None)
