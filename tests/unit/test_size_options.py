@@ -9,7 +9,7 @@ import pytest
 
 from agent.flags import AgentFlags
 from frameworks.common.spark_types import MEBIBYTES
-from frameworks.flow.cli import submitting
+from frameworks.flow.cli import documents
 from frameworks.flow.core.jobs import parse_job
 from frameworks.mapreduce import conf
 from frameworks.rdd import cli as rdd_cli
@@ -82,9 +82,9 @@ def read_mb(name: str, text: str) -> float:
         flag = next(each for each in declared if each.name == flag_name)
         return getattr(loaded, flag.field) / (MB if flag.kind is flags.size_bytes else 1)
     if flag_name == "input":
-        job = parse_job({"name": "j", "command": "x", "inputs": [submitting.input_of(f"h:{text}")]})
+        job = parse_job({"name": "j", "command": "x", "inputs": [documents.input_of(f"h:{text}")]})
         return job.inputs[0].size_mb
-    if path == "flow submit":
+    if path in ("flow run", "flow submit"):
         return parse_job({"name": "j", "command": "x", flag_name: text}).needs.scalar(flag_name)
     if path.startswith("spark"):
         translated = spark_cli._for_spark(f"--{flag_name}", text)
@@ -98,7 +98,7 @@ def read_mb(name: str, text: str) -> float:
             return MEBIBYTES.parse(properties["spark.executor.memory"]) / MB
         if path == "shell":
             return spec_of(as_run_options(context.params)).each.scalar(flag_name)
-        assert path in ("run", "flow run"), f"add a reader for {name}"
+        assert path == "run", f"add a reader for {name}"
         options = {"scheduling": None, "gang": False, "precedence": None} | context.params
         return spec_of(options).each.scalar(flag_name)
 

@@ -7,31 +7,14 @@ from typing import Any, Final
 
 import click
 
+from frameworks.flow.cli.options import SECTIONS, job_options, run_options
 from mesos_py.base.state_directories import home_or_state_directory
-from mesos_py.cli.bare_numbers import note_size, note_time_limit
-from mesos_py.cli.commands.tasks.run import command as run_command
-from mesos_py.cli.env_option import HELP as VARIABLES_HELP
-from mesos_py.cli.options import (
-    DURATION,
-    master_option,
-    role_option,
-)
-from mesos_py.cli.running.detach_options import DETACH_OPTIONS
-from mesos_py.cli.running.gang_options import TOGETHER_OPTIONS
-from mesos_py.cli.running.help import SECTIONS as RUN_SECTIONS
+from mesos_py.cli.options import DURATION, master_option, role_option
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.cli.topology_option import TOPOLOGY_OPTIONS
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.telemetry.logs import FORMATS, LEVELS
 
 STATE_DIRECTORY: Final = home_or_state_directory("flow")
-# The options of `mesos-py run` that choose another way of scheduling.
-_NOT_FOR_FLOW: Final = (
-    *("scheduling", "spread", "gang", "precedence", "detach"),
-    *DETACH_OPTIONS,
-    *TOGETHER_OPTIONS,
-    *TOPOLOGY_OPTIONS,
-)
 
 state_option = click.option(
     "--state-dir",
@@ -56,26 +39,10 @@ rack_option = click.option(
     metavar="NAME",
     help="Agent attribute that holds the rack name.",
 )
-input_option = click.option(
-    "--input",
-    "inputs",
-    multiple=True,
-    metavar="HOST[,HOST...]:SIZE",
-    help="With quincy: each instance reads SIZE of data that these hosts store. Repeatable.",
-)
-bandwidth_option = click.option(
-    "--bandwidth",
-    type=float,
-    metavar="MBIT/S",
-    help="With network: the traffic that each instance causes.",
+user_option = click.option(
+    "--user", help="User to run tasks as.  [default: the identity's, or yours]"
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-
-
-_SECTIONS = {
-    "Placement": "--policy --input --bandwidth --rack-attribute --restartable",
-    **RUN_SECTIONS,
-}
 
 
 @click.group(short_help=SUMMARIES["flow"])
@@ -96,16 +63,18 @@ def command() -> None:
 @command.command(
     "run",
     cls=SectionedCommand,
-    sections=_SECTIONS,
-    params=[each for each in run_command.params if each.name not in _NOT_FOR_FLOW],
+    sections=SECTIONS,
     context_settings={"allow_interspersed_args": False},
 )
+@master_option
+@role_option
+@user_option
 @policy_option
-@input_option
-@bandwidth_option
 @rack_option
+@job_options
+@run_options
 def run(master: str | None, **options: Any) -> int:
-    """Run one job and stream its output. This needs no queue.
+    """Run one job and stream its output. This needs no `flow serve`.
 
     \b
     Examples:
@@ -113,7 +82,8 @@ def run(master: str | None, **options: Any) -> int:
       mesos-py flow run --policy quincy --input node3,node7:20GB -- ./scan.sh
       mesos-py flow run --policy network -n 4 --bandwidth 500 -- ./copy.sh
 
-    The other options, the output and the exit codes are those of `mesos-py run`.
+    A single argument runs in a shell; several are executed directly. The exit code is that of the
+    lowest-numbered task that failed. Ctrl-C kills the tasks.
     """
     from frameworks.flow.cli.loading import require_extra
 
@@ -130,7 +100,7 @@ def run(master: str | None, **options: Any) -> int:
 @rack_option
 @click.option("--name", default="flow", show_default=True, help="Framework name.")
 @role_option
-@click.option("--user", help="User to run tasks as.  [default: the identity's, or yours]")
+@user_option
 @click.option(
     "--solver",
     type=click.Choice(["race", "ortools"]),
@@ -165,50 +135,12 @@ def serve(master: str | None, **options: Any) -> None:
 @command.command(
     "submit",
     cls=SectionedCommand,
-    sections=_SECTIONS,
+    sections=SECTIONS,
     context_settings={"allow_interspersed_args": False},
 )
 @state_option
-@click.option(
-    "-f", "--file", metavar="PATH", help="Job file in TOML or JSON. Options override its fields."
-)
-@click.option("-n", "--instances", type=int, metavar="N", help="Number of tasks.  [default: 1]")
-@click.option("--cpus", type=float, help="CPU cores per task.  [default: 1]")
-@click.option(
-    "--mem",
-    callback=note_size,
-    metavar="SIZE",
-    help="Memory per task in MB, or with a unit.  [default: up to 4GB per CPU]",
-)
-@click.option(
-    "--disk", callback=note_size, metavar="SIZE", help="Disk per task in MB, or with a unit."
-)
-@click.option("--gpus", metavar="[MODEL:]N", help="GPUs per task, which raise the defaults above.")
-@click.option("--name", help="Job name.  [default: the program name]")
-@click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
-@click.option("--uri", "uris", multiple=True, help="Fetch URI into the sandbox. Repeatable.")
-@click.option("--image", help="Docker image to run the command in.")
-@click.option("--host", "hosts", multiple=True, help="Run only on this host. Repeatable.")
-@click.option("--retry", "retries", type=int, metavar="N", help="Retries for each failed task.")
-@click.option(
-    "--time-limit",
-    callback=note_time_limit,
-    metavar="DURATION",
-    help="Kill a task that has run this long. Such tasks can use resources held for larger ones.",
-)
-@click.option(
-    "--priority", type=int, metavar="N", help="From 0 (the default) to 20, highest first."
-)
-@click.option(
-    "--restartable",
-    is_flag=True,
-    default=None,
-    help="Allow tasks to be preempted, migrated and restarted after losing their agent.",
-)
-@input_option
-@bandwidth_option
+@job_options
 @click.option("--wait", is_flag=True, help="Wait for the job, and exit with its exit code.")
-@click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def submit(state_dir: Path, wait: bool, **options: Any) -> int:
     """Add a job to the queue and print its ID.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
 from frameworks.flow.core.jobs import JobSpec
@@ -10,10 +10,11 @@ from mesos_py.builders.containers import docker_container, fit
 from mesos_py.builders.tasks import uri
 from mesos_py.cell.transaction import Transaction
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, ranges
 from mesos_py.resources.overlap import without
-from mesos_py.resources.usable import take_any
+from mesos_py.resources.usable import take_any, usable
 from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler.gangs import add_variables
 from mesos_py.v1.cell_pb2 import Claim, Commit
 from mesos_py.v1.types_pb2 import Environment, TaskInfo
 
@@ -67,17 +68,22 @@ def add_claims(commit: Commit, template: bytes, job: JobSpec, launches: Iterable
                 variables.add(name=name, type=Environment.Variable.VALUE, value=value)
 
 
-def use_reservations(
-    transaction: Transaction, agent_ids: Iterable[str], others: Iterable[Mapping[str, Resources]]
+def choose_resources(
+    transaction: Transaction,
+    agent_ids: Iterable[str],
+    ports: Mapping[str, int],
+    others: Iterable[Mapping[str, Resources]],
 ) -> dict[str, Resources]:
-    """Rewrite the tasks in a transaction to use the role's reserved resources first.
+    """Rewrite the tasks in a transaction to use the role's reservations first, and to name ports.
 
-    Returns the resources that the tasks take from each agent that has reservations. `others` has
-    the same information for earlier, unconfirmed transactions. Their resources are treated as used,
-    because the cluster state may still show them as free.
+    `ports` has the number of ports for each task ID that needs any.
+
+    Returns the resources that the tasks take from each agent on which there was a choice. `others`
+    has the same information for earlier, unconfirmed transactions. Their resources are treated as
+    used, because the cluster state may still show them as free.
     """
     agents = transaction.view.agents
-    taken = {each: EMPTY for each in agent_ids if agents[each].free.has_reserved}
+    taken = {each: EMPTY for each in agent_ids if ports or agents[each].free.has_reserved}
     if not taken:
         return taken
     free = {each: transaction.free(agents[each]) for each in taken}
@@ -87,6 +93,13 @@ def use_reservations(
     for task in (claim.task for claim in transaction.message.claims):
         if (agent_id := task.agent_id.value) not in free:
             continue
+        if count := ports.get(task.task_id.value):
+            choices = usable(free[agent_id])
+            if ranges.count(choices.ranges.get("ports", ())) < count:
+                # The planner counted enough ports in the cluster state, so a task of an unconfirmed
+                # transaction has already ended. At worst, the master reports a conflict.
+                choices = usable(transaction.free(agents[agent_id]))
+            _add_ports(task, choices.pick("ports", count))
         # If the task no longer fits, leave its resources unchanged. The master will report a
         # conflict.
         if exact := take_any(free[agent_id], Resources.from_proto("resources", task.resources)):
@@ -95,3 +108,11 @@ def use_reservations(
             free[agent_id] -= exact
             taken[agent_id] += exact
     return taken
+
+
+def _add_ports(task: TaskInfo, numbers: Sequence[int]) -> None:
+    task.resources.extend(Resources.of(ports=[(port, port) for port in numbers]).to_proto())
+    variables = {f"PORT{index}": str(port) for index, port in enumerate(numbers)}
+    add_variables(
+        task, {"PORT": str(numbers[0]), "PORTS": ",".join(variables.values()), **variables}
+    )

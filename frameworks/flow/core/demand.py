@@ -49,7 +49,7 @@ def needs_of(planner: Planner, now_s: float) -> list[Need]:
     return total_needs(_running(planner), _waiting(planner, now_s))
 
 
-def open_nodes(planner: Planner, row: int, now_s: float) -> Bools:
+def _open_nodes(planner: Planner, row: int, now_s: float) -> Bools:
     """Return a mask of the machines on which a task could start, given enough free resources."""
     tasks = planner.tasks
     nodes = reachable(planner.machines, tasks, row)
@@ -91,7 +91,7 @@ def _waiting(planner: Planner, now_s: float) -> Iterator[Need]:
         job, avoid = demand.job, []
         hosts = job.hosts
         if job.bandwidth_mbps or (tasks.max_saving[row] == MAX_COST and (job.image or not hosts)):
-            allowed = open_nodes(planner, row, now_s)
+            allowed = _open_nodes(planner, row, now_s)
             if not allowed.any():
                 continue
             others = machines.usable & ~allowed
@@ -127,4 +127,5 @@ def _groups(tasks: TaskTable, rows: Ints) -> list[tuple[int, int]]:
 
 
 def _size(tasks: TaskTable, shape: int) -> Resources:
-    return Resources({name: n for name, n in tasks.shapes[shape].items() if name != BANDWIDTH})
+    amounts = tasks.shapes[shape].items()
+    return Resources({name: n for name, n in amounts if name not in (BANDWIDTH, "ports")})

@@ -20,6 +20,7 @@ MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 100_000
 MAX_PRIORITY: Final = 20
 MAX_RETRIES: Final = 1000
+FIRST_RETRY_S: Final = 0.5
 MAX_HOSTS: Final = 1000
 MAX_INPUTS: Final = 1000
 # Keeps transfer costs below one step of priority.
@@ -60,6 +61,8 @@ class JobSpec:
         command: A shell command, or a program and its arguments.
         needs: The resources of each task.
         tasks: Empty, or one entry per instance.
+        ports: The number of ports of each task. Only `flow run` sets it.
+        retry_delay_s: The pause before a task's first retry. Only `flow run` sets it.
     """
 
     name: str
@@ -78,6 +81,8 @@ class JobSpec:
     labels: Mapping[str, str] = field(default_factory=dict)
     tasks: tuple[TaskSpec, ...] = ()
     time_limit_s: float | None = None
+    ports: int = 0
+    retry_delay_s: float = FIRST_RETRY_S
 
 
 def parse_job(document: object) -> JobSpec:
@@ -107,7 +112,7 @@ def parse_job(document: object) -> JobSpec:
         priority=fields.integer("priority", job.get("priority", 0), 0, MAX_PRIORITY),
         restartable=restartable,
         inputs=inputs,
-        bandwidth_mbps=parse_bandwidth("bandwidth", job.get("bandwidth", 0)),
+        bandwidth_mbps=_bandwidth("bandwidth", job.get("bandwidth", 0)),
         labels=fields.texts("labels", job.get("labels", {})),
         tasks=tasks,
         time_limit_s=_time_limit(job["time_limit"]) if "time_limit" in job else None,
@@ -116,7 +121,7 @@ def parse_job(document: object) -> JobSpec:
     return spec
 
 
-def parse_bandwidth(where: str, value: object) -> float:
+def _bandwidth(where: str, value: object) -> float:
     """Validate a rate in Mbit/s."""
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise InvalidValue(where, value, "must be a number of Mbit/s")
@@ -125,7 +130,7 @@ def parse_bandwidth(where: str, value: object) -> float:
     return float(value)
 
 
-def parse_input(where: str, value: object) -> Input:
+def _input(where: str, value: object) -> Input:
     """Validate one entry of `inputs`."""
     # Jobs have up to millions of inputs, most of them in the plainest form.
     if type(value) is dict and len(value) == 2:
@@ -145,7 +150,7 @@ def parse_input(where: str, value: object) -> Input:
     return Input(_hosts(f"{where}.hosts", entry["hosts"]), size_mb)
 
 
-def check_input_total(where: str, size_mb: float) -> None:
+def _check_input_total(where: str, size_mb: float) -> None:
     """Raise InvalidValue if one task reads more than the limit."""
     if size_mb > MAX_INPUT_MB:
         raise InvalidValue(where, f"{size_mb:.0f}MB", "must add up to at most 20TB per task")
@@ -153,10 +158,10 @@ def check_input_total(where: str, size_mb: float) -> None:
 
 def _check_totals(spec: JobSpec) -> None:
     shared_mb = sum(each.size_mb for each in spec.inputs)
-    check_input_total("inputs", shared_mb)
+    _check_input_total("inputs", shared_mb)
     own = [(index, task.inputs) for index, task in enumerate(spec.tasks) if task.inputs]
     for index, inputs in own:
-        check_input_total(f"tasks[{index}].inputs", shared_mb + sum(i.size_mb for i in inputs))
+        _check_input_total(f"tasks[{index}].inputs", shared_mb + sum(i.size_mb for i in inputs))
     shared_hosts = len(spec.hosts) + sum(len(each.hosts) for each in spec.inputs)
     if len(own) * shared_hosts > MAX_HOST_ARCS:
         reason = f"with {len(own)} tasks that have inputs, the job's own `hosts` and `inputs`"
@@ -184,7 +189,7 @@ def _task(where: str, value: object) -> TaskSpec:
 
 
 def _inputs(where: str, value: object) -> tuple[Input, ...]:
-    return fields.items(where, value, MAX_INPUTS, parse_input)
+    return fields.items(where, value, MAX_INPUTS, _input)
 
 
 def _hosts(where: str, value: object) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ import numpy as np
 
 from frameworks.common.open_commits import OpenCommits
 from frameworks.flow.core.arrays import Ints
-from frameworks.flow.core.claims import Launch, add_claims, template_of, use_reservations
+from frameworks.flow.core.claims import Launch, add_claims, choose_resources, template_of
 from frameworks.flow.core.jobs import JobSpec
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.planner import Planner
@@ -43,7 +43,6 @@ from mesos_py.v1.types_pb2 import TaskStatus
 MAX_CLAIMS: Final = 1000
 MAX_COMMIT_BYTES: Final = 2 * 1024 * 1024
 MAX_OPEN_COMMITS: Final = 20
-FIRST_RETRY_S: Final = 0.5
 MAX_RETRY_S: Final = 60.0
 # The pause after a rejection that is not a conflict, such as a role limit.
 REJECTED_S: Final = 1.0
@@ -71,7 +70,7 @@ class Queue:
         self._retries = Retries(planner)
         self._of_row: dict[int, Task] = {}
         # The transactions that the master has not answered yet. The resources that they claim are
-        # recorded only for agents with reserved resources.
+        # recorded only where `choose_resources` has a choice to make.
         self._open = OpenCommits(prefix, MAX_OPEN_COMMITS)
         self._changed: dict[Task, None] = {}
         self._finished: list[Job] = []
@@ -208,7 +207,14 @@ class Queue:
         for job, own in launches.items():
             add_claims(transaction.message, job.template, job.spec, own)
         agent_ids = {table.agent_ids[row] for row in columns[0]}
-        taken = use_reservations(transaction, agent_ids, [each.claimed for each in self._open])
+        ports = {
+            task_id: job.spec.ports
+            for job, own in launches.items()
+            if job.spec.ports
+            for _, _, task_id, _ in own
+        }
+        others = [each.claimed for each in self._open]
+        taken = choose_resources(transaction, agent_ids, ports, others)
         self._open.add(transaction, task_ids, taken)
         return transaction
 
@@ -299,4 +305,5 @@ def _env_bytes(env: Iterable[tuple[str, str]]) -> int:
 
 
 def _retry_policy(spec: JobSpec) -> RetryPolicy:
-    return RetryPolicy(spec.retries, FIRST_RETRY_S, MAX_RETRY_S, spec.restartable)
+    longest_s = max(MAX_RETRY_S, spec.retry_delay_s)
+    return RetryPolicy(spec.retries, spec.retry_delay_s, longest_s, spec.restartable)

@@ -168,6 +168,8 @@ class TaskTable:
         shape = dict(job.needs.scalars)
         if job.bandwidth_mbps:
             shape[BANDWIDTH] = round(job.bandwidth_mbps * MILLI)
+        if job.ports:
+            shape["ports"] = job.ports * MILLI
         key = frozenset(shape.items())
         if key not in self._shape_numbers:
             if len(self.shapes) > 1000 + 2 * len(self):

@@ -43,10 +43,11 @@ _TASK: Final = re.compile(r"(.+)\.([0-9]{1,9})(-r[0-9]+)?")
 class Engine:
     """Applies requests and events to the queue, and stores the changes before returning.
 
-    Raises StoreFailed if that is impossible.
+    Raises StoreFailed if that is impossible. Without a store, the queue lasts only as long as the
+    process.
     """
 
-    def __init__(self, planner: Planner, store: Store, solver: Solver) -> None:
+    def __init__(self, planner: Planner, store: Store | None, solver: Solver) -> None:
         self.queue = Queue(planner, secrets.token_hex(6))
         self._planner, self._store, self._solver = planner, store, solver
         # Wall-clock time is comparable across restarts, but must not jump.
@@ -55,20 +56,30 @@ class Engine:
         self._finished_tasks = 0
         self._pinned_until_s = self._round_s = 0.0
         self._error = ""
-        self._restore()
+        if store is not None:
+            self._restore(store)
 
     def submit(self, spec: JobSpec, document: str) -> dict[str, Any]:
-        """Accept a job. Raises InvalidValue, or Unavailable if the queue is full."""
+        """Complete a job's size from the current agents, and `accept` the job."""
         given = json.loads(document)
         if "gpus" in given or "mem" not in given:
             fields = sizing.resolved(given, self._planner.machines.agents.values())
             spec, document = parse_job(fields), json.dumps(fields)
+        return self.accept(spec, document)
+
+    def accept(self, spec: JobSpec, document: str) -> dict[str, Any]:
+        """Queue a job as it is. Raises InvalidValue, or Unavailable if the queue is full."""
         self._planner.policy.check(spec)
         template_of(spec)
         if (queued := len(self._planner.tasks)) + spec.instances > MAX_TASKS:
             raise Unavailable(f"the queue has {queued} unfinished tasks; the limit is {MAX_TASKS}")
         prefix, now_s = re.sub(r"[^A-Za-z0-9_-]+", "_", spec.name).lstrip("-") or "job", self._now()
-        job = self.queue.submit(self._store.add_job(prefix, now_s, document), spec, now_s)
+        if self._store is None:
+            # Nothing counts the jobs of separate processes, yet users name tasks by their IDs.
+            job_id = f"{prefix}-{secrets.token_hex(3)}"
+        else:
+            job_id = self._store.add_job(prefix, now_s, document)
+        job = self.queue.submit(job_id, spec, now_s)
         log.debug("accepted a job", job=job.id, tasks=spec.instances)
         return {"job": job.id, "warnings": views.warnings_for(spec, self._planner.machines)}
 
@@ -76,7 +87,8 @@ class Engine:
         """Start killing a job, unless it has ended. Raises NotFound."""
         job = self._job(job_id)
         if job.unfinished:
-            self._store.mark_killed(job.id)
+            if self._store is not None:
+                self._store.mark_killed(job.id)
             self.queue.kill(job)
         return views.job_view(self._planner.tasks, job)
 
@@ -106,7 +118,19 @@ class Engine:
 
     def explain(self, name: str) -> dict[str, Any]:
         """Explain a task, or a job's first waiting or unfinished task. Raises NotFound."""
-        return explain(self._planner, self._task(name), self._now())
+        return explain(self._planner, self.task(name), self._now())
+
+    def task(self, name: str) -> Task:
+        """Find a task by its name, any of its task IDs or its job's ID. Raises NotFound."""
+        if (match := _TASK.fullmatch(name)) is None:
+            tasks, table = self._job(name).tasks, self._planner.tasks
+            return min(
+                tasks, key=lambda t: (t.code is not None, views.task_state(table, t) != "waiting")
+            )
+        tasks = self._job(match[1]).tasks
+        if int(match[2]) >= len(tasks):
+            raise NotFound("task", name, f"the job's tasks are numbered 0 to {len(tasks) - 1}")
+        return tasks[int(match[2])]
 
     def apply(self, events: Iterable[Event]) -> list[tuple[str, str]]:
         """Apply the master's events, and return the tasks to kill."""
@@ -153,17 +177,6 @@ class Engine:
             raise NotFound("job", job_id, "is not in the queue; see `mesos-py flow status`")
         return self.queue.jobs[job_id]
 
-    def _task(self, name: str) -> Task:
-        if (match := _TASK.fullmatch(name)) is None:
-            tasks, table = self._job(name).tasks, self._planner.tasks
-            return min(
-                tasks, key=lambda t: (t.code is not None, views.task_state(table, t) != "waiting")
-            )
-        tasks = self._job(match[1]).tasks
-        if int(match[2]) >= len(tasks):
-            raise NotFound("task", name, f"the job's tasks are numbered 0 to {len(tasks) - 1}")
-        return tasks[int(match[2])]
-
     def _save(self) -> None:
         for job in self.queue.take_finished():
             self._finished.append(job)
@@ -174,15 +187,17 @@ class Engine:
             self._finished_tasks -= job.spec.instances
             self.queue.forget(job)
             forgotten.append(job.id)
-        self._store.save(self.queue.take_changes(), forgotten)
+        changes = self.queue.take_changes()
+        if self._store is not None:
+            self._store.save(changes, forgotten)
 
-    def _restore(self) -> None:
-        for saved in self._store.jobs():
+    def _restore(self, store: Store) -> None:
+        for saved in store.jobs():
             try:
                 spec = parse_job(json.loads(saved.document))
             except (ValueError, InvalidValue) as error:
                 reason = f"job {saved.id} cannot be read: {error}"
-                raise InvalidValue("--state-dir", str(self._store.path), reason) from None
+                raise InvalidValue("--state-dir", str(store.path), reason) from None
             job = self.queue.submit(saved.id, spec, saved.submitted_s, saved.tasks)
             if saved.killed:
                 self.queue.kill(job)

@@ -70,7 +70,7 @@ def test_flow_run_command_places_tasks_according_to_each_scheduling_policy(clust
     assert run("--policy", "network", "-n", "2", "--bandwidth", "100") == ["node2", "node2"]
 
 
-def test_flow_run_supports_the_options_and_exit_codes_of_plain_run(cluster):
+def test_flow_run_assigns_ports_retries_and_exits_with_the_failed_tasks_code(cluster):
     script = "echo $PORT $MESOS_PY_ATTEMPT; exit $((MESOS_PY_INSTANCE == 4 ? 7 : 0))"
     options = "-n 9 --ports 6 --host node3 --retry 1 --retry-delay 10ms --no-prefix -q"
     ended = cluster.cli("flow", "run", *options.split(), script)
@@ -85,6 +85,11 @@ def test_flow_run_supports_the_options_and_exit_codes_of_plain_run(cluster):
         ("run --policy spread --input a:1 true", "--input: 'a': requires --policy quincy"),
         ("run --input a true", "--input: 'a': must be HOST[,HOST...]:SIZE"),
         ("run --policy network --bandwidth -1 true", "--bandwidth: -1.0: must be 0, or from"),
+        ("run --retry-delay 1s true", "--retry-delay: 1.0: requires --retry"),
+        ("run --retry=-1 true", "--retry: -1: must be an integer"),
+        ("run --gpus a100:1 true", "--gpus: 'a100:1': no agent that the job may use has such GPUs"),
+        ("run --upload-exclude x true", "--upload-exclude: 'x': requires --upload"),
+        ("run", "give a COMMAND or --file"),
         ("serve --solver-timeout 0s", "--solver-timeout: 0.0: must be positive"),
         ("submit", "give a COMMAND or --file"),
     ],

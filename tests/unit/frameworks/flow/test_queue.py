@@ -4,6 +4,7 @@ import pytest
 
 from frameworks.flow.core import queue
 from frameworks.flow.core.demand import needs_of
+from frameworks.flow.core.jobs import FIRST_RETRY_S
 from frameworks.flow.core.planner import AVOID_S
 from frameworks.flow.core.policies.quincy import Quincy
 from frameworks.flow.core.policies.spread import Spread
@@ -109,7 +110,7 @@ def test_task_failures_are_retried_after_a_pause(cell):
     cell.end("j.0", TASK_FAILED)
     cell.settle()
     assert "backing off" in cell.explain(job)["reasons"][0]
-    cell.settle(queue.FIRST_RETRY_S)
+    cell.settle(FIRST_RETRY_S)
     cell.end("j.0-r1", TASK_FAILED).exit_status.exit_code = 7
     cell.settle()
     assert (cell.state(job)["state"], job.exit_code) == ("failed", 7)
