@@ -20,6 +20,8 @@ def on_ending_signals(handle: Callable[[signal.Signals], None]) -> Iterator[None
     loop = asyncio.get_running_loop()
     with contextlib.ExitStack() as stack:
         for number in ENDING:
+            if number.name == "SIGHUP" and signal.getsignal(number) is signal.SIG_IGN:
+                continue  # The command runs under nohup.
             try:
                 loop.add_signal_handler(number, handle, number)
                 stack.callback(loop.remove_signal_handler, number)

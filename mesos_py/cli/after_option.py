@@ -10,12 +10,12 @@ import click
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def after_option(verb: str = "Start") -> Callable[[F], F]:
-    """Return the `--after` option. Its help text begins with `verb`."""
+def after_option() -> Callable[[F], F]:
+    """Return the `--after` option."""
     return click.option(
         "--after",
         multiple=True,
         metavar="[OUTCOME:]NUMBER[_INDEX]",
-        help=f"{verb} only after this submission has ended with OUTCOME: success (the default), "
+        help="Start only after this submission has ended with OUTCOME: success (the default), "
         "failure or any. A name also works. Repeatable.",
     )

@@ -34,7 +34,7 @@ class Deadline:
     def __init__(self, timeout_s: float | None, program: str, grace_s: float = GRACE_S) -> None:
         self._grace_s, self._extra_s = grace_s, 0.0
         self._at_s = math.inf if timeout_s is None else time.monotonic() + min(timeout_s, _MAX_S)
-        self._program = program
+        self.program = program
         self._done = threading.Event()
         self.message = f"timed out after {timeout_s or 0:g} s"
 
@@ -70,7 +70,7 @@ class Deadline:
                     signal.setitimer(signal.ITIMER_REAL, self.left_s() or 1e-6)
                 yield
         except _Expired:
-            click.echo(f"{self._program}: {self.message}, before any task started", err=True)
+            click.echo(f"{self.program}: {self.message}, before any task started", err=True)
             raise click.exceptions.Exit(Exit.TIMED_OUT) from None
 
     def _enforce(self) -> None:

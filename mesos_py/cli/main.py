@@ -49,7 +49,7 @@ FREQUENT: Final = {
     "logs": "mesos_py.cli.commands.tasks.logs:command",
     "offers": "mesos_py.cli.commands.cluster.offers:command",
     "roles": "mesos_py.cli.commands.resources.roles:command",
-    "run": "mesos_py.cli.commands.tasks.run:command",
+    "run": "frameworks.jobs.cli.run.command:command",
     "signal": "mesos_py.cli.commands.tasks.signal:command",
     "tasks": "mesos_py.cli.commands.tasks.tasks:command",
     "teardown": "mesos_py.cli.commands.cluster.teardown:command",

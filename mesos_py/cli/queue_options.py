@@ -25,16 +25,16 @@ def start_time(field: str, text: str) -> float:
     return start_s
 
 
-def queue_options(verb: str = "Start") -> Callable[[F], F]:
-    """Return --hold, --start-at and --front. Their help texts begin with `verb`."""
-    hold = click.option("--hold", is_flag=True, help=f"{verb} only after `mesos-py job release`.")
+def queue_options() -> Callable[[F], F]:
+    """Return --hold, --start-at and --front."""
+    hold = click.option("--hold", is_flag=True, help="Start only after `mesos-py job release`.")
     start_at = click.option(
         "--start-at",
         metavar="TIME",
         callback=lambda _, __, text: None if text is None else start_time("--start-at", text),
-        help=f"{verb} no earlier than this, such as +2h or 2030-01-31T22:00.",
+        help="Start no earlier than this, such as +2h or 2030-01-31T22:00.",
     )
     front = click.option(
-        "--front", is_flag=True, help=f"{verb} before your other waiting work. Nothing is killed."
+        "--front", is_flag=True, help="Start before your other waiting work. Nothing is killed."
     )
     return lambda command: hold(start_at(front(command)))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass, field
@@ -54,6 +55,8 @@ class _Read:
     offset: int
     result: asyncio.Future[OutputResponse.Chunk] = field(default_factory=asyncio.Future)
     consumed: asyncio.Future[None] = field(default_factory=asyncio.Future)
+    # When a failed call last found the task live.
+    live_s: float = -math.inf
 
 
 @dataclass(slots=True)
@@ -196,7 +199,10 @@ class Multiplexer:
             if not self._overdue:
                 self._warn(f"cannot read output, retrying: {error}")
             self._overdue.add(agent.agent_id)
-        if failing_s >= timeout_s:
-            for read in agent.queue:
-                if not read.result.done() and not self._tasks.is_live(read.task_id):
-                    read.result.set_exception(error)
+        for read in agent.queue:
+            # A client that was cut off may learn of a task's end before its reads work again. The
+            # timeout therefore restarts at that end.
+            if self._tasks.is_live(read.task_id):
+                read.live_s = now
+            elif min(failing_s, now - read.live_s) >= timeout_s and not read.result.done():
+                read.result.set_exception(error)

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import shlex
 from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
 from frameworks.flow.cli.attached import CONNECT_S, AttachedRun, Settings
@@ -24,6 +21,7 @@ from mesos_py.base.ids import check_role
 from mesos_py.cell.view import CellView
 from mesos_py.cli import process
 from mesos_py.cli.deadline import Deadline
+from mesos_py.cli.local_files import files_of
 from mesos_py.cli.options import naming_the_default, open_master
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.errors import InvalidValue
@@ -32,7 +30,6 @@ from mesos_py.resources.gpus import count_gpus
 from mesos_py.scheduler.default_sizes import checked_size
 from mesos_py.security.defaults import default_master
 from mesos_py.telemetry import logs
-from mesos_py.uploads.packing import source_of
 from mesos_py.v1.types_pb2 import FrameworkInfo
 
 # The networks of one job take milliseconds.
@@ -121,26 +118,6 @@ def _paths_to_upload(job: JobSpec, paths: tuple[str, ...]) -> tuple[str, ...]:
     """Add a program such as ./job.sh to the --upload paths, unless something else provides it."""
     if job.uris or job.image:
         return paths
-    program = _program_of(job.command)
-    name = PurePosixPath(program)
-    # Unlike Path.is_file, os.path.isfile does not raise for text that is too long for a path.
-    if not program.startswith("./") or ".." in name.parts or not os.path.isfile(name):  # noqa: PTH113
-        return paths
-    is_provided = any(
-        name.is_relative_to(each.name)
-        and os.path.lexists(Path(each.path, name.relative_to(each.name)))
-        for each in map(source_of, filter(None, paths))
-    )
-    # The "/./" in the path makes the upload keep the program's folders.
-    return paths if is_provided else (*paths, f"./{program}")
-
-
-def _program_of(command: str | tuple[str, ...]) -> str:
-    if not isinstance(command, str):
-        return command[0]
-    lexer = shlex.shlex(command, posix=True, punctuation_chars=True)
-    lexer.whitespace_split = True
-    try:
-        return next(lexer, "")
-    except ValueError:
-        return ""
+    uses_shell = isinstance(job.command, str)
+    words = (job.command,) if isinstance(job.command, str) else job.command
+    return files_of({"command": words, "shell": uses_shell, "uploads": paths}).paths

@@ -94,6 +94,11 @@ class Connection:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    @property
+    def has_connected(self) -> bool:
+        """Whether a master has ever answered. If not, no request can have had an effect."""
+        return self._has_connected
+
     def close(self) -> None:
         """Close all connections. Idempotent."""
         self._calls.close()

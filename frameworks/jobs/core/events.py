@@ -242,7 +242,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     if reported.signalled not in job.ended[-1]["message"]:
         job.ended[-1]["message"] += f"; {shortened(reported.signalled, MAX_MESSAGE)}"
     if status is _TIMED_OUT and reported.HasField("exit_status"):
-        status = TaskStatus(exit_status=reported.exit_status)
+        status = TaskStatus(exit_status=reported.exit_status, signalled=reported.signalled)
         status.outputs_warning = reported.outputs_warning
         status.MergeFrom(_TIMED_OUT)
     if outcomes.is_handed_back(status):

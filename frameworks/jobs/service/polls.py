@@ -13,8 +13,10 @@ from mesos_py.base.clock import Clock
 from mesos_py.model.job_requests import AFTER, LONG_POLL_S, json_response
 from mesos_py.v1.jobs_pb2 import Input, Output, Response
 
-# A principal's polls are recomputed at most this often, for about _SLICE_S at a time.
+# A principal's polls are recomputed this often on average, for about _SLICE_S at a time. A few
+# recomputations may come early, so that one short task's start and end are reported at once.
 INTERVAL_S: Final = 0.05
+BURST: Final = 8
 _SLICE_S: Final = 0.01
 # After a slow computation, pause for this multiple of the time that the computation took.
 _PAUSE_FACTOR: Final = 4
@@ -36,6 +38,8 @@ class _Principal:
     # The principal's groups of identical polls, least recently computed first.
     groups: dict[bytes, _Group] = field(default_factory=dict)
     not_before_s: float = 0.0
+    # When the recomputations so far would have ended, had each waited for INTERVAL_S.
+    paid_until_s: float = 0.0
 
 
 class LongPolls:
@@ -87,7 +91,7 @@ class LongPolls:
             if principal.not_before_s <= self._now_s():
                 if principal.groups:
                     yield from self._recompute(principal)
-                else:
+                elif principal.paid_until_s <= self._now_s():
                     del self._principals[name]
 
     def next_s(self) -> float | None:
@@ -102,6 +106,7 @@ class LongPolls:
 
     def _recompute(self, principal: _Principal) -> Iterator[Output.Reply]:
         begun_s, changes = self._now_s(), self._changes()
+        paid_until_s = max(principal.paid_until_s, begun_s) + INTERVAL_S
         for key, group in list(principal.groups.items()):
             is_late = group.deadline_s <= begun_s
             if group.seen == changes and not is_late:
@@ -113,7 +118,10 @@ class LongPolls:
             else:
                 principal.groups[key] = group
             took_s = self._now_s() - begun_s
-            principal.not_before_s = begun_s + took_s + max(INTERVAL_S, _PAUSE_FACTOR * took_s)
+            principal.paid_until_s = paid_until_s
+            principal.not_before_s = max(
+                paid_until_s - BURST * INTERVAL_S, begun_s + (1 + _PAUSE_FACTOR) * took_s
+            )
             if took_s > _SLICE_S:
                 return
 

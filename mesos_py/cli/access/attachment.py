@@ -21,7 +21,7 @@ from mesos_py.cli.access.agent_link import Place, open_link, place_of
 from mesos_py.cli.access.screen import Countdown, Escape, Screen
 from mesos_py.cli.commands.tasks.terminal import raw
 from mesos_py.cli.output import printable
-from mesos_py.cli.running.stdio_options import window_size
+from mesos_py.cli.window_size import window_size
 from mesos_py.errors import Conflict, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.model.streams import OFFSET, REPLAY_BYTES, STATUS_S, TERMINAL_PATH, is_attachable
 from mesos_py.model.task_states import is_terminal

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from mesos_py.cli.running.runner import KILL_WAIT_S
+from frameworks.jobs.cli.run.attached import KILL_WAIT_S
 from mesos_py.operator import OperatorClient
 from tests.kit.local import LIMIT_S, Local
 from tests.kit.waiting import gone, until

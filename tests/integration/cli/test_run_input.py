@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from mesos_py.cli.running.stdin_buffer import KEEP_BYTES
+from frameworks.jobs.cli.run.stdin_buffer import KEEP_BYTES
 from mesos_py.uploads import Upload
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.cluster import Cluster

@@ -7,11 +7,12 @@ from typing import Any, Final
 
 import click
 
-from frameworks.jobs.cli import detach
 from frameworks.jobs.cli.connection import connect
+from frameworks.jobs.cli.run import fields, submitting
 from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.client import JobClient, Record
 from mesos_py.base.exit_codes import Exit, of_signal
+from mesos_py.cli.deadline import Deadline
 from mesos_py.cli.options import open_master
 from mesos_py.cli.output import printable
 from mesos_py.errors import Conflict, MesosPyError
@@ -44,12 +45,20 @@ def open_shell(master: str | None, work: str | None, options: dict[str, Any]) ->
 
 
 def _create(master: str | None, client: JobClient, options: dict[str, Any]) -> int:
-    _, reply, notes = detach.queue(master, options, _FIELDS, PROGRAM)
-    for text in reply["warnings"]:
+    request = fields.request_of(options)
+    job = request["job"]
+    # A shell is the person's own, even in an image that has another USER.
+    job |= _FIELDS | {"user": job.get("user", request["defaults"]["user"])}
+    if options["image"]:
+        # An image's ENTRYPOINT need not run its arguments.
+        job.setdefault("docker", {}).setdefault("parameters", []).append("entrypoint=")
+    request["job_name"] = submitting.unique_name(job["name"])
+    submitted = submitting.submit(client, master, request, options, Deadline(None, PROGRAM))
+    for text in submitted.warnings:
         _say(f"warning: {text}")
-    for text in notes if options["detach"] else ():
+    for text in submitted.notes if options["detach"] else ():
         _say(text)
-    own = client.submission(reply["number"], records=False)
+    own = client.submission(submitted.number, records=False)
     alike = client.submissions(name=own.name, user=own.user, active=True, records=False)
     if others := [str(each.number) for each in alike.submissions if each.number != own.number]:
         _say(f"note: {own.name!r} now means {own.number}; you still have {', '.join(others)}")

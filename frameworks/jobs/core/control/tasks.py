@@ -33,7 +33,6 @@ from mesos_py.model.work_names import SUBMISSION_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import ContainerInfo, Image, Secret, TaskInfo, TaskProcess
 
-
 _MAX_NAME: Final = 200
 
 

@@ -8,8 +8,8 @@ from string import Template
 from typing import Any, Final
 
 from frameworks.jobs.core.spec.task import TaskSpec
-from mesos_py.base.spelling import did_you_mean
 from frameworks.jobs.protocol import FieldWarning
+from mesos_py.base.spelling import did_you_mean
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import CommandInfo, TaskInfo
 

@@ -183,7 +183,9 @@ def _all(rule: _Rule, keys: str) -> dict[str, _Rule]:
     return dict.fromkeys(keys.split(), rule)
 
 
-_GANG: Final = _table({"per_agent": _number} | _all(_boolean, "torch until_leader_exits independent"))
+_GANG: Final = _table(
+    {"per_agent": _number} | _all(_boolean, "torch until_leader_exits independent")
+)
 _SCHEDULE: Final = _table(
     {"cron": cron_spellings.cron, "timezone": cron_spellings.time_zone, "overlap": _lower}
     | _all(_duration, "every late")

@@ -8,6 +8,8 @@ from frameworks.jobs.core.state.records import Attempt, Job, Run
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Ending, Result
 from mesos_py.base.consumption import utilization
+from mesos_py.base.local_hosts import agent_name
+from mesos_py.config.types import duration_text
 from mesos_py.model import task_states
 from mesos_py.scheduler import outcomes
 from mesos_py.scheduler.gang_verdict import Verdict
@@ -41,11 +43,13 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
 def _ending_of(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> Ending:
     task = attempt.task_id.removeprefix(job.task_prefix)
     ending = Ending(task, attempt.index, attempt.agent_id, attempt.host)
-    ending.outputs_warning = status.outputs_warning
+    ending.launch, ending.outputs_warning = run.restarts, status.outputs_warning
+    ending.warning = attempt.warning
     if status.state != task_states.TASK_FINISHED:
-        ending.state, ending.message = task_states.short_name(status.state), attempt.message
+        ending.state = task_states.short_name(status.state)
         ending.ran = attempt.ran or status.HasField("exit_status")
         ending.kind = _kind_of(attempt, status)
+        ending.message = _message_for(job, run, attempt, status, ending.kind)
     if run.end_s is not None:
         return ending
     if run.verdict in (Verdict.RETRY, Verdict.RESTART):
@@ -53,6 +57,18 @@ def _ending_of(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatu
     elif retry := job.retries.get((attempt.run, attempt.revision, attempt.index)):
         ending.delay_s = retry.delay_s
     return ending
+
+
+def _message_for(job: Job, run: Run, attempt: Attempt, status: TaskStatus, kind: str) -> str:
+    if kind == "stopped":
+        return run.message if run.verdict else attempt.stopping
+    message = attempt.message
+    if kind == "timeout" and (limit_s := attempt.extended_s or job.spec.timeout_s):
+        limit = duration_text(limit_s)
+        message = f"killed at its --time-limit of {limit} (on {agent_name(attempt.host)})"
+    elif status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY:
+        message += " (out of memory; raise --mem)"
+    return message if status.signalled in message else f"{message}; {status.signalled}"
 
 
 def _kind_of(attempt: Attempt, status: TaskStatus) -> str:

@@ -66,6 +66,9 @@ class Ending:
     kind: str = "exit"
     # How long the index or gang waits before it runs again, or None if it does not run again.
     delay_s: float | None = None
+    # For a gang, the number of its earlier launches.
+    launch: int = 0
+    warning: str = ""
     outputs_warning: str = ""
 
 

@@ -1,35 +1,16 @@
-"""The options `--project` and `--output` of `mesos-py run`."""
+"""What follows from the options `--project` and `--output`."""
 
 from __future__ import annotations
 
 import glob
 import posixpath
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import click
 
 from mesos_py.errors import InvalidValue
-
-
-def project_options[F: Callable[..., Any]](command: F) -> F:
-    """Add `--project` and `--output` to a command, which must call `resolved`."""
-    project = click.option(
-        "--project",
-        is_flag=True,
-        help="Send the current project, without what .gitignore names, and install the packages "
-        "of its uv.lock or requirements.txt.",
-    )
-    output = click.option(
-        "--output",
-        "outputs",
-        multiple=True,
-        metavar="PATH",
-        help="A file, folder or pattern that the command writes. It is kept for 30 days for "
-        "`mesos-py cp`, and without --detach is copied back at the end. Repeatable.",
-    )
-    return project(output(command))
 
 
 def resolved(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,21 +1,31 @@
-"""The `-i` and `-t` options of `mesos-py run`."""
+"""The options of `mesos-py run` that are about the user's terminal, such as `-i` and `-t`."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
+from frameworks.jobs.protocol import Json
+from mesos_py.cli.window_size import window_size
 from mesos_py.errors import InvalidValue
 
-if TYPE_CHECKING:
-    from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
-
+_NEED_A_TERMINAL: Final = {
+    "interactive": "--interactive",
+    "tty": "--tty",
+    "prefix": "--prefix",
+    "failover_timeout_s": "--failover-timeout",
+}
+_INSTEAD: Final = {
+    "interactive": "; send input with --upload",
+    "tty": "; use `mesos-py shell --detach`",
+    "prefix": "; pass it to `mesos-py logs`",
+}
 # The maximum number of instances with `-i`. Each instance's stdin needs separate calls to the
 # master.
 MAX_STDIN_INSTANCES: Final = 1000
@@ -35,10 +45,16 @@ def command_or_shell(
     raise click.MissingParameter(ctx=context, param=parameter, param_hint="'COMMAND...'")
 
 
-def forwards_stdin(options: dict[str, Any]) -> bool:
-    """Return whether `-i` is set. Raises InvalidValue if other options rule it out."""
-    if not options.get("interactive"):
-        return False
+def check(options: Mapping[str, Any]) -> None:
+    """Raise an error if the options about the terminal conflict with other options."""
+    for key, flag in _NEED_A_TERMINAL.items() if options["detach"] else ():
+        if options[key] is not None and (options[key] is not False or key == "prefix"):
+            advice = _INSTEAD.get(key, "")
+            raise click.UsageError(f"{flag} cannot be used with --detach{advice}")
+    if options["tty"] and options["pipe"]:
+        raise InvalidValue("--pipe", True, "cannot be used with -t")
+    if not options["interactive"]:
+        return
     if os.name != "posix":
         raise InvalidValue("--interactive", True, "is not supported on this platform")
     if options["instances"] > MAX_STDIN_INSTANCES:
@@ -50,39 +66,33 @@ def forwards_stdin(options: dict[str, Any]) -> bool:
                 raise InvalidValue(f"--{name}", options[name], "cannot be used with -it")
         if not os.isatty(0):
             raise InvalidValue("-it", "stdin", "is not a terminal; use -i alone")
-    return True
+    elif options["pipe"] is False:
+        raise InvalidValue("--no-pipe", True, "cannot be used with -i")
 
 
-def with_terminal(
-    to_run: CommandInfo, container: ContainerInfo | None, options: dict[str, Any]
-) -> ContainerInfo | None:
-    """Return the container to use. With `-t`, give it a terminal and set TERM for the command."""
-    pipe = options.get("pipe")
-    if not options.get("tty"):
-        if pipe is False and options.get("interactive"):
-            raise InvalidValue("--no-pipe", True, "cannot be used with -i")
-        return container
-    if pipe:
-        raise InvalidValue("--pipe", True, "cannot be used with -t")
-    from mesos_py.builders.containers import plain_container
-
-    container = container if container is not None else plain_container()
-    window = container.tty_info.window_size
-    window.rows, window.columns = window_size()
-    variables = to_run.environment.variables
-    if all(each.name != "TERM" for each in variables):
-        variables.add(name="TERM", value=os.environ.get("TERM", "xterm"))
-    return container
+def fields_of(options: Mapping[str, Any]) -> Json:
+    """Return the job's fields that follow from -i and -t, unless other options set them."""
+    if not (options["interactive"] or options["tty"]):
+        return {}
+    # Lent CPUs would make the command sluggish.
+    fields = {"interactive": True, "pausable": False}
+    # A new task of a session would get the keystrokes that were meant for the old one.
+    return fields | {"rerun": False} if options["interactive"] and options["tty"] else fields
 
 
-def window_size() -> tuple[int, int]:
-    """Return the rows and columns of the local terminal, or a default size if there is none."""
-    if os.name == "posix":
-        from mesos_py.cli.commands.tasks.terminal import size
+def variables_of(options: Mapping[str, Any]) -> dict[str, str]:
+    """Return the environment variables that a task with a terminal needs."""
+    return {"TERM": os.environ.get("TERM", "xterm")} if options["tty"] else {}
 
-        if (found := size(1, 0)) is not None and all(found):
-            return found.lines, found.columns
-    return 24, 80
+
+def attachment_of(options: Mapping[str, Any]) -> Json:
+    """Return the `attach` table of the request for a run that this client follows."""
+    attach: Json = {"stdin": options["interactive"]}
+    if options["tty"]:
+        attach["tty"] = list(window_size())
+    if options["failover_timeout_s"] is not None:
+        attach["lease"] = options["failover_timeout_s"]
+    return attach
 
 
 @contextlib.contextmanager

@@ -1,11 +1,12 @@
-"""Checks of the command line of `mesos-py run` that need its words as they were typed."""
+"""The help of `mesos-py run`, and the checks that need its words as they were typed."""
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import click
 
+from frameworks.jobs.cli.run import help as layout
 from mesos_py.config import fields
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.model import argument_size
@@ -18,6 +19,38 @@ _RARE_IN_PROGRAMS: Final = frozenset(
 
 class RunCommand(SectionedCommand):
     """A command whose options end at the first word of the program to run."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, sections=layout.SECTIONS, **kwargs)
+        self.params.append(
+            click.Option(
+                ["--help-all"],
+                is_flag=True,
+                is_eager=True,
+                expose_value=False,
+                callback=self._show_all,
+                help="Show all options and exit.",
+            )
+        )
+
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        self.format_usage(ctx, formatter)
+        formatter.write_paragraph()
+        with formatter.indentation():
+            formatter.write_text(layout.BRIEF)
+        with formatter.section("Options"):
+            formatter.write_dl(list(layout.EVERYDAY.items()))
+
+    def full_help(self, ctx: click.Context) -> str:
+        """Return the text of --help-all."""
+        formatter = ctx.make_formatter()
+        super().format_help(ctx, formatter)
+        return formatter.getvalue().rstrip("\n")
+
+    def _show_all(self, ctx: click.Context, _: click.Parameter, is_given: bool) -> None:
+        if is_given and not ctx.resilient_parsing:
+            click.echo(self.full_help(ctx))
+            ctx.exit()
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         typed = list(args)

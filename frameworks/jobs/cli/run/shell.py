@@ -10,13 +10,11 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
-from mesos_py.base import plugins
+from frameworks.jobs.cli.run import projects
+from frameworks.jobs.cli.run.command import command as run_command
+from frameworks.jobs.cli.run.sizes import size_defaults
 from mesos_py.cli import completers
 from mesos_py.cli.access.scripts import script
-from mesos_py.cli.commands.tasks import run
-from mesos_py.cli.main import import_own_package
-from mesos_py.cli.running import project_options
-from mesos_py.cli.running.resource_options import size_defaults
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.workdir_option import as_path
 from mesos_py.config.help_sections import SectionedCommand
@@ -51,12 +49,11 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
 }
 # The least default of `run` would not hold an editor's server or a notebook.
 _LEAST_MEM_MB: Final = 1024
-_ENTRY_POINTS: Final = {"shell": "frameworks.jobs.cli.submissions.shells:open_shell"}
 
 
 def _options_of_run() -> list[click.Parameter]:
     wanted = {"--master", *" ".join(_SECTIONS.values()).split()}
-    options = [copy.copy(each) for each in run.command.params if wanted.intersection(each.opts)]
+    options = [copy.copy(each) for each in run_command.params if wanted.intersection(each.opts)]
     for each in options:
         settings = vars(each)
         settings["help"] = settings["help"].replace(" per instance", "")
@@ -99,18 +96,17 @@ def command(ctx: click.Context, /, master: str | None, work: str | None, **given
         if not os.isatty(0):
             hint = "use --detach, and run commands with `mesos-py exec`"
             raise InvalidValue("shell", "stdin", f"is not a terminal; {hint}")
-    # mesos_py must not import frameworks, so the function that submits is loaded by name.
-    import_own_package("frameworks")
-    open_shell = plugins.resolve("mesos_py.jobs", _ENTRY_POINTS, "shell")
-    given |= project_options.resolved(given)
+    from frameworks.jobs.cli.submissions.shells import open_shell
+
+    given |= projects.resolved(given)
     if work is None:
         given |= size_defaults(master, given, _LEAST_MEM_MB)
-    return int(open_shell(master, work, as_run_options(given)))
+    return open_shell(master, work, as_run_options(given))
 
 
 def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
     """Return the options with which `run` would start the shell."""
-    options = run.command.make_context("run", ["unused"]).params | given
+    options = run_command.make_context("run", ["unused"]).params | given
     names = {each.partition("=")[0] for each in (*given["env"], *given["secret_env"])}
     if "TERM" not in names:
         options["env"] += (f"TERM={_terminal_type()}",)

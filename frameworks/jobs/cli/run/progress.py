@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from mesos_py.cli.running.job import Job
+    from frameworks.jobs.cli.run.tracker import Tracker
 
 
 class Bar:
     """A progress bar on stderr. `show` prints task output above it."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, tasks: Tracker) -> None:
         from rich.console import Console
         from rich.progress import (
             BarColumn,
@@ -21,7 +21,7 @@ class Bar:
             TimeElapsedColumn,
         )
 
-        self._job = job
+        self._tasks = tasks
         self._progress = Progress(
             BarColumn(bar_width=30),
             MofNCompleteColumn(),
@@ -30,7 +30,7 @@ class Bar:
             console=Console(stderr=True),
             transient=True,
         )
-        self._task = self._progress.add_task("", total=len(job.instances))
+        self._task = self._progress.add_task("", total=tasks.instances)
         self.update()
 
     def start(self) -> None:
@@ -40,12 +40,9 @@ class Bar:
         self._progress.stop()
 
     def update(self) -> None:
-        counts = self._job.counts()
-        counts["running"] -= len(self._job.paused)
-        parts = [f"{count} {name}" for name, count in counts.items() if count and name != "ended"]
-        if self._job.paused:
-            parts.append(f"{len(self._job.paused)} lending")
-        self._progress.update(self._task, completed=counts["ended"], description=", ".join(parts))
+        parts = [f"{count} {state}" for state, count in self._tasks.counts().items() if count]
+        ended = self._tasks.instances - self._tasks.unfinished
+        self._progress.update(self._task, completed=ended, description=", ".join(parts))
 
     def show(self, data: bytes) -> None:
         text = data.decode(errors="replace")

@@ -1,0 +1,1 @@
+"""The commands `mesos-py run` and `mesos-py shell`, which create submissions."""

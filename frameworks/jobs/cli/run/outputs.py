@@ -1,0 +1,62 @@
+"""Copy the outputs of an attached run back to the client."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from frameworks.jobs.cli.run.submitting import PROGRAM, Submitted, say, unique_name
+from frameworks.jobs.cli.run.tracker import Tracker
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.copying.copier import Copier, Origin
+from mesos_py.cli.copying.operands import Source
+from mesos_py.errors import MesosPyError
+from mesos_py.model.sandbox_archive import OUTPUTS
+from mesos_py.operator import OperatorClient
+from mesos_py.security.defaults import default_master
+
+
+def copy_back(master: str | None, submitted: Submitted, tasks: Tracker, *, quiet: bool) -> Exit:
+    """Copy the outputs of an ended run, and return the exit code for the copy.
+
+    A single task's outputs go where the command would have written them locally, but only if the
+    task succeeded, so that a half-written file replaces no good one. Several instances get a new
+    folder.
+    """
+    origins = {i: Origin(tasks.framework_id, e.task_id, e.agent_id) for i, e in tasks.last.items()}
+    if not origins:
+        return Exit.OK
+    advice = f"; fetch them with `mesos-py cp {submitted.number} DEST`"
+    if tasks.result is None or not tasks.has_success:
+        code, text = Exit.INCOMPLETE, f"the outputs were not copied{advice}"
+    else:
+        with OperatorClient(master or default_master()) as client:
+            code, text = _copy(Copier(client, PROGRAM, quiet=quiet), submitted, origins, advice)
+    if code or not quiet:
+        say(text)
+    return code
+
+
+def _copy(
+    copier: Copier, submitted: Submitted, origins: dict[int, Origin], advice: str
+) -> tuple[Exit, str]:
+    job, source = submitted.fields, Source("", OUTPUTS, "")
+    is_sweep = job["instances"] > 1
+    dest = Path(
+        f"outputs-{unique_name(job['name'])}" if is_sweep else submitted.files.project or "."
+    )
+    try:
+        if is_sweep:
+            dest.mkdir()
+            # Keep the next --project from sending these results.
+            (dest / ".gitignore").write_text("*\n")
+            copier.copy_each(origins, source, str(dest), is_gang="gang" in job)
+        else:
+            copier.copy(origins[0], source, str(dest), only=tuple(job["outputs"]))
+    except (MesosPyError, OSError) as error:
+        copier.warn(str(dest), str(error))
+    where = f"{os.path.relpath(dest)}/"
+    if copier.finish():
+        advice = "" if copier.has_all_written else advice
+        return copier.code, f"the outputs in {where} are incomplete{advice}"
+    return Exit.OK, f"copied {', '.join(job['outputs'])} to {where}"
