@@ -8,7 +8,7 @@ import ipaddress
 import os
 import signal
 import socket
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -35,6 +35,7 @@ from master.core.state.cluster import Cluster
 from master.flags import MasterFlags, parse_weights
 from master.history import store as history_store
 from master.history.service import TaskHistory
+from master.jobs.child import Child, Spares
 from master.leadership import Leadership
 from master.position_file import PositionFile
 from master.rate_limits import RateLimits, parse_rate_limits
@@ -114,8 +115,9 @@ def _run_in_background(
 class MasterDaemon:
     """A master process with its servers and its participation in leader election."""
 
-    def __init__(self, flags: MasterFlags) -> None:
+    def __init__(self, flags: MasterFlags, spawn_jobs: Callable[[], Child] = Child) -> None:
         self.flags = flags
+        self._spawn_jobs = spawn_jobs
         self.port = self.http_port = 0
         self._running: asyncio.Task[None] | None = None
         self._started_wall_s = 0.0
@@ -474,6 +476,7 @@ class MasterDaemon:
             notifications=self._notifications,
             history=self._history,
             announce_masters=self._issuing.announce_masters if self._issuing else None,
+            spawn_jobs=self._spawn_jobs,
         )
         elected = self._zk is not None
         term.operator.security_policy.start(self._policy, reset=self._reset_policy, elected=elected)
@@ -574,7 +577,8 @@ class MasterDaemon:
 
 async def serve(flags: MasterFlags) -> None:
     """Run a master until SIGTERM or SIGINT, propagating any fatal error."""
-    daemon = MasterDaemon(flags)
+    spares = Spares() if flags.jobs == "on" else None
+    daemon = MasterDaemon(flags, spares.take if spares else Child)
     ended = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -590,6 +594,8 @@ async def serve(flags: MasterFlags) -> None:
         log.info("master stopping", pid=os.getpid())
     finally:
         await daemon.stop()
+        if spares is not None:
+            spares.close()
 
 
 async def _start_unless_stopped(daemon: MasterDaemon, ended: asyncio.Event) -> bool:

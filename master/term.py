@@ -30,6 +30,7 @@ from master.core.roles import plans
 from master.flags import MasterFlags, options_of, parse_weights
 from master.history.reader import HistoryReader
 from master.history.service import TaskHistory
+from master.jobs.child import Child
 from master.jobs.host import JobHost
 from master.plans import parser
 from master.position_file import PositionFile
@@ -95,6 +96,7 @@ class Term:
         history: TaskHistory | None = None,
         notifications: str = "",
         announce_masters: Callable[[pb.MasterInfo, str], None] | None = None,
+        spawn_jobs: Callable[[], Child] = Child,
     ) -> None:
         clock = SystemClock()
         now = clock.now()
@@ -123,7 +125,7 @@ class Term:
             throttle = Throttle(self.shell, self.links, lambda: rate_limits.value)
         guard = guard or Guard()
         self.streams = Streams(self.shell, self.links, self.epoch, guard, throttle)
-        self.jobs = JobHost(flags, self.streams.schedulers, guard, notifications=notifications)
+        self.jobs = JobHost(flags, self.streams.schedulers, guard, spawn_jobs, notifications)
         self._recorder = history.record(core.cluster, clock) if history is not None else None
         self.operator = OperatorService(
             self.shell,

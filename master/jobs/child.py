@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 import subprocess
 import sys
@@ -94,3 +95,26 @@ class Child:
         except ConnectionError:
             pass
         raise Unavailable("it exited")
+
+
+class Spares:
+    """A source of job scheduler processes, which starts the first one ahead of need.
+
+    The process takes longer to import its modules than a whole `mesos-py run true` takes. It reads
+    no state until its first message, so a standby master can also keep one ready for a failover.
+    """
+
+    def __init__(self) -> None:
+        self._spare: Child | None = None
+        # If this fails, `take` tries again, and its caller reports the error.
+        with contextlib.suppress(OSError):
+            self._spare = Child()
+
+    def take(self) -> Child:
+        """Return a process that has had no message yet. Raises OSError."""
+        spare, self._spare = self._spare, None
+        return spare or Child()
+
+    def close(self) -> None:
+        if self._spare is not None:
+            self.take().close()

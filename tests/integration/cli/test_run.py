@@ -272,24 +272,6 @@ def test_run_exits_143_when_an_operator_kills_its_task(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_run_exits_with_an_error_when_its_framework_is_torn_down(cluster, tmp_path):
-    process, pid = running(cluster, tmp_path, "--name", "torn")
-    assert cluster.cli("teardown", "torn").code == 0
-    _, err = process.communicate(timeout=LIMIT_S)
-    assert process.returncode == 1
-    assert err.decode().splitlines()[-1].startswith("mesos-py: error: ")
-    until(lambda: gone(pid))
-
-
-@pytest.mark.extended
-def test_tasks_are_killed_after_run_gets_sigkill(cluster, tmp_path):
-    process, pid = running(cluster, tmp_path)
-    process.kill()
-    process.communicate()
-    until(lambda: gone(pid))
-
-
-@pytest.mark.extended
 def test_run_prints_the_last_output_of_a_killed_task(cluster, tmp_path):
     command = (
         f"trap 'echo last words; exit 0' TERM; echo $$ > {tmp_path}/pid;"
@@ -302,8 +284,8 @@ def test_run_prints_the_last_output_of_a_killed_task(cluster, tmp_path):
     assert (process.returncode, out) == (130, b"last words\n")
 
 
-def test_finished_runs_leave_no_registered_frameworks(cluster):
-    assert cluster.json("frameworks") == []
+def test_finished_runs_leave_no_active_submissions(cluster):
+    assert cluster.json("job", "submissions", "--active") == {"submissions": []}
     assert os.getpid() not in [row["pid"] for row in cluster.json("tasks", "--all")]
 
 

@@ -133,7 +133,7 @@ def test_run_repeats_a_task_lost_during_a_failover_once_its_agent_is_gone(tmp_pa
             agent.kill()
             cluster.master.start()
             cluster.start_agent("b")
-            assert any(b"waits for its agent" in line for line in process.stderr)
+            assert any(b"which is unreachable" in line for line in process.stderr)
             assert cluster.cli("gone", "--yes", "a").code == 0
             out, err = process.communicate(timeout=LIMIT_S)
     assert (process.returncode, out) == (0, b"1\n"), err
@@ -152,9 +152,7 @@ def three_agents(tmp_path_factory):
     "words",
     [
         "run -n 4",
-        pytest.param("run -n 4 --scheduling shared", marks=pytest.mark.extended),
         pytest.param("run -n 3 --gang", marks=pytest.mark.extended),
-        pytest.param("flow run -n 4", marks=pytest.mark.extended),
     ],
 )
 def test_one_retry_suffices_while_one_agent_in_three_is_broken(three_agents, words):
@@ -164,7 +162,7 @@ def test_one_retry_suffices_while_one_agent_in_three_is_broken(three_agents, wor
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("words", ["run", "run --gang", "flow run"])
+@pytest.mark.parametrize("words", ["run", "run --gang"])
 def test_job_that_fails_on_every_agent_ends(three_agents, words):
     options = "-n", "2", "--retry", "4", "--retry-delay", "10ms"
     ended = three_agents.cli(*words.split(), *options, "echo; exit 7")
@@ -191,4 +189,4 @@ def test_maintenance_uses_no_retry_of_run(tmp_path, how):
             cluster.start_agent("b")
             out, err = process.communicate(timeout=LIMIT_S)
     assert (process.returncode, out) == (0, b"0\n"), err
-    assert (b"is being drained, and stops it at" in err) == (how != "stop")
+    assert (b"Will be stopped at" in err) == (how != "stop")

@@ -51,7 +51,7 @@ def started(cluster, count, line):
 def test_separate_commands_are_packed_and_leave_the_large_agent_whole(cluster):
     with (
         started(cluster, 1, "--cpus 0.5 sleep 900"),
-        started(cluster, 2, "--cpus 0.5 --scheduling shared sleep 900"),
+        started(cluster, 2, "--cpus 0.5 sleep 900"),
     ):
         [agent_id] = {each.agent_id.value for each in running(cluster)}
         assert agent_id != cluster.agent_id("a")
@@ -65,7 +65,10 @@ def test_gang_runs_on_the_tightest_rack_that_holds_it(cluster):
     assert (ended.code, sorted(ended.out.split())) == (0, [b"b", b"c"]), ended
 
     ended = cluster.cli(*gang, "-n", "4", "true")
-    assert (ended.code, "room for 3 with one 'rack'" in ended.err) == (4, True), ended
+    assert (ended.code, "at most 3 of the gang's 4 instances fit with one 'rack'" in ended.err) == (
+        4,
+        True,
+    ), ended
 
 
 def test_limited_command_pauses_another_users_tasks_and_none_restarts(tmp_path):

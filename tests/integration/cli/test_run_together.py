@@ -47,7 +47,10 @@ def test_failed_member_restarts_the_gang_and_finally_sets_the_exit_code(cluster)
     command = "[ $RANK = 1 ] || exec sleep 600; echo $MESOS_PY_ATTEMPT $MASTER_PORT; exit 9"
     options = "--torch", "-n", "2", "--no-prefix", "--retry", "1", "--retry-delay", "10ms"
     ended = cluster.cli("run", *options, command)
-    assert (ended.code, ended.out) == (9, b"0 21000\n1 21001\n"), ended
+    attempts, ports = zip(*map(bytes.split, ended.out.splitlines()), strict=True)
+    assert (ended.code, attempts) == (9, (b"0", b"1")), ended
+    assert len(set(ports)) == 2
+    assert all(21000 <= int(port) <= 21009 for port in ports)
     assert ended.err.count("stopping the rest of the gang") == 2
 
 
@@ -60,7 +63,7 @@ def test_until_leader_exits_kills_the_workers_and_succeeds(cluster):
 def test_preempted_gang_stops_whole_waits_as_a_need_and_restarts(cluster):
     with gang(cluster, "--name", "victim", "--per-agent", "1", MEMBER) as process:
         pids = started(process, 0).values()
-        with gang(cluster, "-n", "1", "--precedence", "5", MEMBER) as urgent:
+        with gang(cluster, "-n", "1", "--priority", "1", MEMBER) as urgent:
             started(urgent, 0, count=1)
             cluster.wait_until(lambda: not any(map(psutil.pid_exists, pids)))
             reason = b"at most 1 per agent, and there is room for 1 now"

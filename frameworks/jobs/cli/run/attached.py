@@ -51,6 +51,7 @@ _TIMED_OUT_WAIT_S: Final = 4.0
 _LOST_OUTPUT_S: Final = 3.0
 # Signals within this interval count as a single Ctrl-C.
 _SAME_SIGNAL_S: Final = 0.5
+_FIRST_POLL_S: Final = 0.5
 
 
 def follow(
@@ -144,6 +145,7 @@ class _Follower:
         self._activities: set[asyncio.Task[None]] = set()
         self._signalled_s: float | None = None
         self._is_cancelled = self._is_connected = False
+        self._has_polled = asyncio.Event()
         grace_s = options["kill_grace_s"]
         self._grace_s: float = DEFAULT_GRACE_S if grace_s is None else grace_s
 
@@ -228,6 +230,7 @@ class _Follower:
                 self._info(f"time limit: {duration_text(reply['timeout'])}, the role's default")
             for action in tracker.apply(reply, self._loop.time()):
                 self._take(action)
+            self._has_polled.set()
             if self._stdin is not None:
                 self._stdin.on_changes()
             if self._bar is not None:
@@ -351,7 +354,8 @@ class _Follower:
         """Report --timeout, at which the job scheduler cancels the run by itself."""
         await asyncio.sleep(self._deadline.left_s())
         self._is_cancelled = True
-        self._give_up(Exit.TIMED_OUT, self._deadline.message)
+        self._give_up(Exit.TIMED_OUT)
+        self._announce_kills(self._deadline.message)
         # Skip the grace period while disconnected, because the end of the tasks cannot be seen.
         grace_s = self._grace_s if self._tracker.live and self._is_connected else 0.0
         self._deadline.extend(grace_s)
@@ -360,19 +364,25 @@ class _Follower:
 
     def _cancel(self, code: int, why: str) -> None:
         if self.given_up is None:
-            self._give_up(code, why)
-            self._start(self._send_cancellation())
+            self._give_up(code)
+            self._start(self._send_cancellation(why))
             self._loop.call_later(self._grace_s + KILL_WAIT_S, self._abandon)
 
-    async def _send_cancellation(self) -> None:
+    async def _send_cancellation(self, why: str) -> None:
+        # A very early interrupt waits for the first poll, which says how many tasks it kills.
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._has_polled.wait(), _FIRST_POLL_S)
+        self._announce_kills(why)
         await self._canceller.act("cancel")
         self._is_cancelled = True
 
-    def _give_up(self, code: int, why: str) -> None:
+    def _give_up(self, code: int) -> None:
         if self.given_up is None:
             self.given_up = code
         if self._stdin is not None:
             self._stdin.stop()
+
+    def _announce_kills(self, why: str) -> None:
         count = len(self._tracker.live)
         if why:
             self._info(why + f"; killing {count} task{'s' * (count > 1)}" * bool(count))
@@ -387,7 +397,7 @@ class _Follower:
         self._finish()
 
     def _leave(self, code: int) -> None:
-        self._give_up(code, "")
+        self._give_up(code)
         self._copies.cancel()
         self._finish()
 

@@ -12,7 +12,7 @@ from frameworks.jobs.core.state.records import Attempt, Job, Retry
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.model.stopping import ordered_stop
-from mesos_py.model.task_states import TASK_UNKNOWN
+from mesos_py.model.task_states import TASK_GONE_BY_OPERATOR, TASK_UNKNOWN
 from mesos_py.scheduler.gang_verdict import Verdict
 from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import KillPolicy
@@ -207,6 +207,9 @@ def retry(s: State, job: Job, attempt: Attempt, failures: int, delay_s: float = 
     record = Retry(
         attempt.run, attempt.revision, attempt.index, failures, agent_id=attempt.agent_id
     )
+    # A lost task may still be running, so its replacement needs another MESOS_PY_ATTEMPT.
+    is_lost = bool(attempt.lost_s) or attempt.reported == TASK_GONE_BY_OPERATOR
+    record.losses = attempt.losses + bool(attempt.run and is_lost and failures == attempt.failures)
     if delay_s:
         record.not_before_s, record.due_s = s.now.wall_s + delay_s, s.now_s + delay_s
         record.delay_s, record.message = delay_s, attempt.message

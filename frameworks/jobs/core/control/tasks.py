@@ -224,10 +224,11 @@ def _instance_variables(version: Version, run: Run | None, attempt: Attempt) -> 
 
 
 def _run_variables(version: Version, run: Run, attempt: Attempt) -> dict[str, str]:
+    earlier = run.restarts if version.spec.task.gang else attempt.failures + attempt.losses
     env = {
         "MESOS_PY_INSTANCES": str(run.instances),
         "MESOS_PY_RUN": str(run.number),
-        "MESOS_PY_ATTEMPT": str(run.restarts if version.spec.task.gang else attempt.failures),
+        "MESOS_PY_ATTEMPT": str(earlier),
     }
     if (submission := run.submission) is not None:
         restarts = run.restarts if version.spec.task.gang else submission.restarts(attempt.index)

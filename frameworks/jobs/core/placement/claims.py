@@ -242,7 +242,7 @@ def _commit_gang(
         launched.append(_new_attempt(s, want, rank, task_id, agent, room))
         launched[-1].ports = claim.ports[: len(version.spec.task.ports)]
         if retry := job.retries.get((run.number, version.revision, rank)):
-            launched[-1].failures = retry.failures
+            launched[-1].failures, launched[-1].losses = retry.failures, retry.losses
     transaction = link.commits.begin(room.view, job.name)
     transaction.message.gang = True
     infos = _gang_tasks(tasks.template_for(job, want), version, run, launched, plan)
@@ -267,6 +267,7 @@ def _commit_gang(
         # Store the run after its members. If the scheduler restarts between the writes, the gang
         # counts as not launched, and the stored members are discarded.
         run.next_index, run.message = run.instances, ""
+        run.leader_port = plan.members[0][1].ports[-1]
         s.save(job, run)
         if run.submission is not None:
             run.submission.hosts = [each.host for each in launched]
@@ -348,7 +349,7 @@ def _take_index(s: State, job: Job, want: Want, attempt: Attempt) -> None:
     """Mark a new attempt's index as launched: drop its retry and advance `run.next_index`."""
     version, run, index = want.version, want.run, attempt.index
     if (retry := job.retries.pop((attempt.run, version.revision, index), None)) is not None:
-        attempt.failures = retry.failures
+        attempt.failures, attempt.losses = retry.failures, retry.losses
         s.erase(job, retry)
     while run is not None and run.next_index <= index:
         passed, run.next_index = run.next_index, run.next_index + 1

@@ -351,6 +351,10 @@ class Placer:
         spans = dynamic_ports.preferred(spans, count)
         # Avoid the fixed ports of all jobs, because such a job may be about to start or restart.
         unnamed = ranges.difference(spans, self._s.fixed_ports())
+        if self._leads(slot):
+            # A lost member of the gang's previous launch must not join the next one.
+            used = [(run.leader_port, run.leader_port) for run in self._job.active_runs]
+            unnamed = ranges.difference(unnamed, ranges.normalised(used))
         spans = unnamed if ranges.count(unnamed) >= count else spans
         skipped = zlib.crc32(seed.encode()) % max(1, ranges.count(spans))
         numbers = islice(chain(*(range(a, b + 1) for a, b in spans * 2)), skipped, None)

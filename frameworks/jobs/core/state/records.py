@@ -232,6 +232,8 @@ class Attempt:
     index: int = 0
     # The number of earlier attempts at this index that failed.
     failures: int = 0
+    # For a batch job, the number of earlier attempts at this index that were lost with their agent.
+    losses: int = 0
     ports: list[int] = field(default_factory=list)
     # The agent's attributes that `max_per` uses. They are stored here because the cell state omits
     # unreachable agents.
@@ -350,6 +352,7 @@ class Retry:
     delay_s: float = 0.0
     agent_id: str = ""
     message: str = ""
+    losses: int = 0
     due_s: float = field(default=-math.inf, init=False)
 
     @property
@@ -417,6 +420,8 @@ class Run:
     # of the attribute in `gang.same`.
     members: Sequence[Sequence[str]] = ()
     same_value: str | None = None
+    # For a gang, the extra port of its leader's latest launch.
+    leader_port: int = 0
     submission: Submission | None = field(default=None, init=False)
     # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)
