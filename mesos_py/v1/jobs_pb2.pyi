@@ -378,6 +378,8 @@ class Input(_message.Message):
     GPU_BOUNDS_FIELD_NUMBER: _builtins.int
     ACCOUNTS_FIELD_NUMBER: _builtins.int
     ONLY_PROXIES_FIELD_NUMBER: _builtins.int
+    ABSENT_AGENTS_FIELD_NUMBER: _builtins.int
+    NO_LONGER_ABSENT_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
@@ -418,6 +420,16 @@ class Input(_message.Message):
     def accounts(self) -> _containers.RepeatedCompositeFieldContainer[_security_pb2.Account]:
         """Sent with `acls`."""
 
+    @_builtins.property
+    def absent_agents(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the agents that the master has lost its connection to since the last round. The
+        first round has all such agents, including those that have yet to re-register.
+        """
+
+    @_builtins.property
+    def no_longer_absent(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the agents that have connected, or have left the cluster, since the last round."""
+
     def __init__(
         self,
         *,
@@ -434,10 +446,12 @@ class Input(_message.Message):
         gpu_bounds: _abc.Iterable[Global___Input.GpuBound] | None = ...,
         accounts: _abc.Iterable[_security_pb2.Account] | None = ...,
         only_proxies: _builtins.bool = ...,
+        absent_agents: _abc.Iterable[_builtins.str] | None = ...,
+        no_longer_absent: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_agents", b"absent_agents", "accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "no_longer_absent", b"no_longer_absent", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -107,6 +107,7 @@ class JobScheduler:
         self._numbers = itertools.count(1)
         self._effects = Effects()
         self._received = False
+        self._contact_changes = 0
         self._timer_handlers: dict[str, Callable[[Framework, Link], None]] = {
             "declare": lambda framework, _: demand.declare(self.state, framework),
             "reconcile": lambda _, link: link.session.repeat_reconciliation(),
@@ -117,8 +118,8 @@ class JobScheduler:
 
     @property
     def changes(self) -> int:
-        """A number that grows whenever stored state changes."""
-        return self.state.journal.changes
+        """A number that grows whenever stored state changes, or a task loses or regains contact."""
+        return self.state.journal.changes + self._contact_changes
 
     def read_clock(self) -> None:
         """Update the state's time. Call this before any input is handled."""
@@ -146,6 +147,20 @@ class JobScheduler:
         repeats.on_rewind(s, message.rewind)
         for each in message.reported:
             adoption.on_reported(s, each)
+
+    def follow_agents(self, message: Input) -> None:
+        """Note which agents are out of contact. That changes listings, but no decision."""
+        s = self.state
+        changed = {*message.absent_agents, *s.absent_agents.intersection(message.no_longer_absent)}
+        if not changed:
+            return
+        s.absent_agents.update(message.absent_agents)
+        s.absent_agents.difference_update(message.no_longer_absent)
+        for framework in s.frameworks.values():
+            for task_id, job in framework.tasks.items():
+                if job.submission is not None and job.attempts[task_id].agent_id in changed:
+                    s.ledger.touch(job.submission)
+                    self._contact_changes += 1
 
     def receive(self, stream: int, batch: Iterable[Event]) -> None:
         """Apply events from the master."""

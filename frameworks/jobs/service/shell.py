@@ -80,6 +80,7 @@ class Shell:
         if not message.hold:
             self._courier.work()
         self._core.follow_registry(message)
+        self._core.follow_agents(message)
         self._core.state.addresses.only_proxies = message.only_proxies
         rights.set_time_limits(self._core.state, message.time_limits)
         if message.gpu_bounds:

@@ -117,6 +117,7 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     agent = c.agents[agent_id]
     agent.link = None
     agent.disconnected = now
+    c.contact.note(agent_id)
     _cancel_ping(c, agent.agent_id)
     c.set_liveness_timer(
         "unreachable", agent.agent_id, now.monotonic_s + c.options.agent_timeout_s, now
@@ -277,6 +278,7 @@ def prune(c: Cluster, now: Now) -> None:
 def forget(c: Cluster, agent_id: str) -> None:
     """Remove the agent from the in-memory indexes."""
     del c.agents[agent_id]
+    c.contact.note(agent_id)
     c.unreachable.pop(agent_id, None)
     c.addresses.forget(agent_id)
 
@@ -339,6 +341,7 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
         c.outbox.close(agent.link, why)
         agent.link = None
         agent.disconnected = now
+        c.contact.note(agent_id)
     agent.leaving = False
     c.removals.discard(agent_id)
     _cancel_ping(c, agent_id)

@@ -171,6 +171,7 @@ def _restore_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> Non
 def expect(c: Cluster, agent_id: str, info: pb.AgentInfo, now: Now) -> None:
     """Start the re-registration timeout for an admitted agent that is not connected."""
     c.expected[agent_id] = ExpectedAgent(agent_id, info)
+    c.contact.note(agent_id)
     c.addresses.put(agent_id, info)
     c.set_liveness_timer("expected", agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
 
@@ -178,6 +179,7 @@ def expect(c: Cluster, agent_id: str, info: pb.AgentInfo, now: Now) -> None:
 def stop_expecting(c: Cluster, agent_id: str) -> None:
     """Stop waiting for an expected agent that cannot return."""
     del c.expected[agent_id]
+    c.contact.note(agent_id)
     c.addresses.forget(agent_id)
     c.timers.cancel(("expected", agent_id))
     c.removals.discard(agent_id)

@@ -384,6 +384,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     agent.leaving, agent.access_token = False, call.access_token
     c.caller(admission.link).record("register_agent", agent=agent_id, hostname=info.hostname)
     c.agent_of_link[admission.link] = agent_id
+    c.contact.note(agent_id)
     agent.stream_attempt = admission.stream_attempt
     agent.pings_unanswered, agent.can_lend = 0, call.slows_lenders
     # The agent may have restarted with sampling turned off.

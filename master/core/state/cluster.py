@@ -12,6 +12,7 @@ from master.core.state.address_index import AddressIndex
 from master.core.state.archive import Archive
 from master.core.state.calendar import Calendar
 from master.core.state.cluster_view import TenantLedger
+from master.core.state.contact import ContactChanges
 from master.core.state.identity import DESTRUCTIVE_EVENTS, Identity
 from master.core.state.ledger import Holder
 from master.core.state.machines import Machines
@@ -177,7 +178,7 @@ class Cluster:
         self.agents: dict[str, Agent] = {}
         # Admitted agents that have not re-registered yet.
         self.expected: dict[str, ExpectedAgent] = {}
-        self.recovery = Recovery()
+        self.recovery, self.contact = Recovery(), ContactChanges()
         # Registrations that wait for the registry, by agent.
         self.admissions: dict[str, Admission] = {}
         self.admission_of_link: dict[int, str] = {}

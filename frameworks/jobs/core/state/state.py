@@ -78,6 +78,7 @@ class State:
         ended: The storage used by ended jobs that await their `delete_after`.
         shape_lines, framework_lines: The queues of submissions; see `submissions.admission`.
         frameworks: The frameworks by ID.
+        absent_agents: The IDs of the agents that the master has no connection to.
         dirty: The jobs to reconcile in the next rounds, in order. A job maps to a framework if the
             job was woken only because that framework saw free resources.
         referrers: For each short name, the jobs that have used it in `after` or in a template.
@@ -120,6 +121,7 @@ class State:
         self.addresses = Addresses(copy_id, self.save)
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
+        self.absent_agents: set[str] = set()
         # The job of each task in `Job.abandoned`, or None if the job no longer exists.
         self.abandoned: dict[str, Job | None] = {}
         self.timers: Timers[tuple[str, str]] = Timers()
