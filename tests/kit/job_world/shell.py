@@ -8,9 +8,11 @@ from frameworks.jobs.core import api
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.marathon.api.adapter import Adapter
 from master.core.state.registry import MAX_RECORD_BYTES, MAX_WRITE_BYTES
+from master.jobs import contact
 from mesos_py.base.clock import Now
 from mesos_py.errors import Unavailable
 from mesos_py.security.caller import JOB_LOGIN, UNRESTRICTED, Caller, Login
+from mesos_py.v1.jobs_pb2 import Input
 
 RESTART_S = 1.0
 _MAX_IDLE_ROUNDS = 50
@@ -84,8 +86,19 @@ class Shell:
         return Now(now.monotonic_s + self._boot_s, now.wall_s)
 
     def load(self):
-        """Return a new scheduler with the stored state."""
-        return JobScheduler(dict(self.records), policy=self.policy, clock=self, new_id=self._new_id)
+        """Return a new scheduler with the stored state, and the running one's absent agents."""
+        core = JobScheduler(dict(self.records), policy=self.policy, clock=self, new_id=self._new_id)
+        if self.core is not None:
+            core.follow_agents(Input(absent_agents=self.core.state.absent_agents))
+        return core
+
+    def _follow_agents(self, core, message):
+        contact.fill(self.master.core.cluster, message)
+        core.follow_agents(message)
+
+    def _on_contact_change(self):
+        if self.core is not None:
+            self.queue(lambda core: self._follow_agents(core, Input()))
 
     def _new_id(self):
         return f"{self._random.getrandbits(32):08x}"
@@ -95,6 +108,8 @@ class Shell:
             # Each leader has its own monotonic clock.
             self._boot_s = float(self._random.randrange(100_000))
             self.core = self.load()
+            self.master.core.cluster.contact.on_change = self._on_contact_change
+            self._follow_agents(self.core, Input(start={}))
             self.marathon = Adapter(self.core.state, self.records)
             self.observer.on_start()
             self._wake(self.delay_s)
