@@ -20,7 +20,7 @@ from master.core import service_addresses
 from master.core.state.registry import JOBS
 from master.core.tasks.kills import grace_limits
 from master.flags import MasterFlags
-from master.jobs import credentials, rewind, signals
+from master.jobs import contact, credentials, rewind, signals
 from master.jobs.child import Child
 from master.jobs.requests import Requests
 from master.jobs.size_bounds import size_bounds
@@ -31,6 +31,7 @@ from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticate
 from mesos_py.model.job_credentials import PROBE_PATH
 from mesos_py.model.job_requests import PREFIX, content_of, json_response, make_request
 from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.run_tasks import TASKS_PATH
 from mesos_py.model.service_addresses import PROXY
 from mesos_py.model.time_limits import encode_limits
 from mesos_py.model.work_names import RESOLVE_PATH
@@ -188,6 +189,8 @@ class JobHost:
             return {**_NO_JOBS, "warning": reason}
         if (request.method, request.path) == ("GET", PREFIX + RESOLVE_PATH):
             return {"work": None}
+        if (request.method, request.path) == ("GET", PREFIX + TASKS_PATH):
+            return {"run_states": {}} if "ids" in request.query else {"tasks": [], "queued": {}}
         for listing, content in _EMPTY_LISTINGS:
             if request == listing:
                 return content
@@ -229,6 +232,7 @@ class JobHost:
     # --- Supervision -----------------------------------------------------------------------------
 
     def _start(self) -> None:
+        self._cluster.contact.on_change = self._wake.set
         self._task = asyncio.create_task(self._supervise(), name="jobs")
 
     async def _supervise(self) -> None:
@@ -309,6 +313,7 @@ class JobHost:
             for name, groups in acls.admission.accounts.items():
                 message.accounts.add(name=name, groups=groups)
         rewind.fill(self._cluster, message)
+        contact.fill(self._cluster, message)
         self._sent_hold = message.hold
         self._streams.fill(message)
         self._requests.fill(message)

@@ -9,16 +9,20 @@ NO_AGENT: Final = {"placement": "see `mesos-py job status`"}
 
 
 class QueuedJob(NamedTuple):
-    """A job with running or waiting tasks. It is sent as a JSON array, to keep long queues small.
+    """The tasks of a job that are in one state. It is sent as an array, to keep long queues small.
 
     Attributes:
         name: The name that the user gave, which several submissions can share.
-        need: The name of the `Need` that covers the waiting tasks.
-        waiting: The number of waiting tasks.
         size: The scalars of one task, in thousandths.
-        cause: Why the tasks wait, as in the submissions API.
+        run_state: The value of a `RunState`.
+        waiting: The number of tasks that have yet to launch.
+        need: The name of the `Need` that covers those tasks.
+        cause: Why those tasks wait, as in the submissions API.
         reason: A readable form, which may quote the job's definition or a task's error.
         start_s: The Unix time before which the job must not start.
+        task_ids: The launched tasks, or None if the state is held or waiting.
+        absent_agent: The ID of an agent that `reason` names, if the tasks are out of contact.
+        end_s: The Unix time at which the last of the tasks that are out of contact times out.
     """
 
     job: str
@@ -27,11 +31,15 @@ class QueuedJob(NamedTuple):
     owner: str | None
     user: str
     framework_id: str
-    need: str
     is_service: bool
-    waiting: int
     size: dict[str, int]
     limit_s: float | None
-    cause: str
-    reason: str
-    start_s: float | None
+    run_state: str
+    waiting: int = 0
+    need: str = ""
+    cause: str = ""
+    reason: str = ""
+    start_s: float | None = None
+    task_ids: list[str] | None = None
+    absent_agent: str = ""
+    end_s: float | None = None

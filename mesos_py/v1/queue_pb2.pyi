@@ -21,7 +21,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Entry(_message.Message):
-    """The running tasks or the waiting tasks of one job. Times are Unix times."""
+    """The tasks of one job that are in one state. Times are Unix times."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -62,8 +62,9 @@ class Entry(_message.Message):
     JOB_FIELD_NUMBER: _builtins.int
     GPU_UTILIZATION_FIELD_NUMBER: _builtins.int
     IDLE_GPUS_FIELD_NUMBER: _builtins.int
+    RUN_STATE_FIELD_NUMBER: _builtins.int
     state: _builtins.str
-    """"running", "waiting" for resources, "held", "deferred", or "blocked" by something else."""
+    """Derived from `run_state`: "running", "waiting", "held", "deferred" or "blocked"."""
     number: _builtins.int
     """The submission's number, if the work is a submission."""
     user: _builtins.str
@@ -84,6 +85,8 @@ class Entry(_message.Message):
     gpu_utilization: _builtins.float
     """For running work: the mean over its measured GPUs in percent, and the number of idle GPUs."""
     idle_gpus: _builtins.int
+    run_state: _builtins.str
+    """"held", "waiting", "starting", "running", "out of contact" or "stopping"."""
     @_builtins.property
     def resources(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
         """The scalars of all these tasks together."""
@@ -112,10 +115,11 @@ class Entry(_message.Message):
         job: _builtins.str | None = ...,
         gpu_utilization: _builtins.float | None = ...,
         idle_gpus: _builtins.int = ...,
+        run_state: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "job", b"job", "number", b"number", "start_time", b"start_time", "time_limit", b"time_limit"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "idle_gpus", b"idle_gpus", "job", b"job", "name", b"name", "number", b"number", "reason", b"reason", "resources", b"resources", "service", b"service", "start_is_certain", b"start_is_certain", "start_time", b"start_time", "state", b"state", "tasks", b"tasks", "time_limit", b"time_limit", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "idle_gpus", b"idle_gpus", "job", b"job", "name", b"name", "number", b"number", "reason", b"reason", "resources", b"resources", "run_state", b"run_state", "service", b"service", "start_is_certain", b"start_is_certain", "start_time", b"start_time", "state", b"state", "tasks", b"tasks", "time_limit", b"time_limit", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_time: _TypeAlias = _typing.Literal["end_time"]  # noqa: Y015
     _WhichOneofArgType__end_time: _TypeAlias = _typing.Literal["_end_time", b"_end_time"]  # noqa: Y015
@@ -483,7 +487,7 @@ class Queue(_message.Message):
     unlisted_gpus: _builtins.int
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___Entry]:
-        """Running work, then waiting work in the order in which it is served, and then the rest."""
+        """Work that has tasks, then waiting work in the order in which it is served, and then the rest."""
 
     @_builtins.property
     def free(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:

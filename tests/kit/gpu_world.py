@@ -81,7 +81,7 @@ class GpuWorld(SubmissionWorld):
     def gpus(self, caller=UNRESTRICTED):
         """Return `Queue.gpus`."""
         c = self.core.cluster
-        listing = GpuListing(c, Listing(c, caller, self.now()), work.running(c, []))
+        listing = GpuListing(c, Listing(c, caller, self.now()), work.launched(c, [], self.now()))
         return [gpu for agent in listing.agents for gpu in listing.of(agent)]
 
     def gpu_states(self):

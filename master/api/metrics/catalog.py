@@ -169,7 +169,7 @@ JOBS: Final = {
     "job_orphans": "Tasks of the job scheduler that no stored job accounts for",
     "job_storage_bytes": "Size of the stored jobs",
     "job_storage_limit_bytes": "Size at which the stored jobs may no longer grow",
-    "jobs{type,state}": "Jobs that `job status` lists, by state",
+    "jobs{type,state}": "Jobs by state, without unnamed submissions that have no task",
     "job_wanted_instances{name,role}": "Instances that a service or system job should have",
     "job_ready_instances{name,role}": "Ready instances of a service or system job",
     "job_waiting_instances{name,role}": "Instances that wait to be launched",

@@ -39,10 +39,10 @@ class QueueCalls:
         c, now = self._shell.core.cluster, self._shell.now()
         listing = Listing(c, caller, now)
         waiting = work.waiting(c, jobs, now)
-        running = await sliced(lambda each: each, work.running(c, jobs), SLICE_S)
+        launched = await sliced(lambda each: each, work.launched(c, jobs, now), SLICE_S)
         await sliced(listing.count, list(c.agents.values()), SLICE_S)
         response = op.Response(type=op.Response.GET_QUEUE, get_queue=listing.overview())
-        found = work.by_end(running) + waiting
+        found = work.by_end(launched) + waiting
         response.get_queue.entries.extend(filter(None, await sliced(listing.entry, found, SLICE_S)))
         blocked = blocking.find(c, [each.queued for each in waiting if each.queued], now)
         response.get_queue.blocked.extend(filter(None, map(listing.blocked, blocked)))

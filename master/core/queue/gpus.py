@@ -56,7 +56,9 @@ class GpuListing:
                 gpu.state = "idle"
                 gpu.idle.CopyFrom(task.idle.warning)
             if task is not None and (work := self._work.get(task)):
-                gpu.MergeFrom(Gpu(holder=self._listing.entry(replace(work, tasks=[task]))))
+                gpu.MergeFrom(
+                    Gpu(holder=self._listing.entry(replace(work, tasks=[task], waiting=0)))
+                )
                 if gpu.holder.framework_id:
                     gpu.task_id = task.task_id
             found.append(gpu)

@@ -14,6 +14,7 @@ from typing import Final
 
 from master.allocator.quantities import add
 from master.core import explain
+from master.core.queue import absences
 from master.core.queue.work import Work
 from master.core.roles.blocking import Blocking
 from master.core.state.calendar import times
@@ -73,7 +74,7 @@ class Listing:
             shares={user: explain.dominant_share(c, own) for user, own in users.items()},
             calendar=sorted(self._calendar(), key=lambda each: each.start_time),
             restricted=not (self._is_public or sees_all),
-            gaps=["some agents have yet to report their tasks to this master"] * bool(c.expected),
+            gaps=absences.gaps(c, self._now),
         )
 
     def entry(self, work: Work) -> Entry | None:
@@ -85,17 +86,20 @@ class Listing:
         for task in work.tasks:
             add(amounts, task.resources.plain.scalars)
         end_s = max(map(_stop_s, work.tasks), default=math.inf)
+        if work.job is not None and work.job.end_s and not work.tasks:
+            end_s = work.job.end_s - self._offset_s
         entry = Entry(
-            state=work.state,
+            state=(state := work.state),
+            run_state=work.run_state,
             number=work.job.number if work.job else None,
             user=work.user,
             name=work.name if is_open else _public_name(work.name, work.user),
-            tasks=work.waiting or len(work.tasks),
+            tasks=work.waiting + len(work.tasks),
             resources=_amounts(amounts),
             service=work.is_service,
             end_time=end_s + self._offset_s if end_s < math.inf else None,
             time_limit=work.limit_s,
-            start_time=work.job.start_s if work.job and work.state == "deferred" else None,
+            start_time=work.job.start_s if work.job and state == "deferred" else None,
             reason=(is_open and self._disclosure.text(work.detail)) or work.reason,
             framework_id=work.framework_id if is_open else None,
             job=work.job.job if work.job and is_open else None,

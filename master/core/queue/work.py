@@ -2,48 +2,68 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from master.core import explain
+from master.core.queue import absences
 from master.core.roles import need_findings
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
 from mesos_py.allocation import Need, Queued
 from mesos_py.base.clock import Now
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.model.messages import untyped
 from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.run_states import RunState
+from mesos_py.model.run_tasks import of_mesos_state
 from mesos_py.model.task_states import is_terminal
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID
 from mesos_py.security.authorization.launches import effective_user
 
-# For each cause of the job scheduler: the state, and a reason that discloses nothing about the job.
-_CAUSES: Final = {
-    "resources": ("waiting", "waits for resources"),
-    "queue": ("waiting", "waits behind the owner's earlier submissions"),
-    "hold": ("held", "on hold"),
-    "deferred": ("deferred", "waits for its start time"),
-    "dependency": ("blocked", "waits for other jobs"),
-    "limit": ("blocked", "waits for its own running tasks"),
-    "unreachable": ("blocked", "waits for an unreachable agent"),
-    "backoff": ("blocked", "waits to try again after a failure"),
+# For each cause of the job scheduler, a reason that discloses nothing about the job.
+_REASONS: Final = {
+    "resources": "waits for resources",
+    "queue": "waits behind the owner's earlier submissions",
+    "hold": "on hold",
+    "deferred": "waits for its start time",
+    "dependency": "waits for other jobs",
+    "limit": "waits for its own running tasks",
+    "backoff": "waits to try again after a failure",
 }
-_OTHER_CAUSE: Final = ("blocked", "cannot start yet")
+_OTHER_REASON: Final = "cannot start yet"
+_ABSENT_REASON: Final = "the master has no connection to its agent"
+# The documented `state` of an entry, by its state and cause. Any other pair is "blocked".
+_COARSE_STATES: Final = {
+    (RunState.RUNNING, ""): "running",
+    (RunState.STOPPING, ""): "running",
+    (RunState.STARTING, ""): "waiting",
+    (RunState.WAITING, ""): "waiting",
+    (RunState.WAITING, "resources"): "waiting",
+    (RunState.WAITING, "queue"): "waiting",
+    (RunState.HELD, "hold"): "held",
+    (RunState.HELD, "deferred"): "deferred",
+}
+_STATES: Final = {each.value: each for each in RunState}
 
 
 @dataclass(slots=True)
 class Work:
-    """The running tasks or the waiting tasks of a job or of a framework's need.
+    """The tasks of a job, or of a framework's need, that are in one state.
 
     Attributes:
         user: The user whose share the work uses.
         unix_user: The user of the framework, on whom the permission to view the work depends.
-        size: The scalars of one waiting task, in thousandths.
+        tasks: The tasks that the master has a record of.
+        waiting: The number of other tasks, which have not launched or are on an absent agent.
+        size: The scalars of one of those other tasks, in thousandths.
         detail: A more exact reason, only for callers that may view the work in full.
     """
 
-    state: str
+    run_state: RunState
     user: str
     unix_user: str
     name: str
@@ -59,27 +79,73 @@ class Work:
     detail: str = ""
     queued: Queued | None = None
 
+    @property
+    def state(self) -> str:
+        """The documented `state`."""
+        return _COARSE_STATES.get((self.run_state, self.job.cause if self.job else ""), "blocked")
+
 
 def by_end(found: Iterable[Work]) -> list[Work]:
-    """Sort running work, with the work that ends first at the top."""
-    return sorted(found, key=lambda work: work.until_s)
+    """Sort launched work, with the work that ends first at the top, and starting work last."""
+    return sorted(found, key=lambda work: (work.run_state is RunState.STARTING, work.until_s))
 
 
-def running(c: Cluster, jobs: Sequence[QueuedJob]) -> Iterator[Work]:
-    """Yield the running work. The cluster may change between two items."""
+def launched(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> Iterator[Work]:
+    """Yield the work that has tasks. The cluster may change between two items."""
+    listed: set[Task] = set()
+    for job in jobs:
+        if job.task_ids is not None:
+            yield (work := _of_launched_job(c, job, job.task_ids, now))
+            listed.update(work.tasks)
     by_name = {(each.framework_id, each.job): each for each in jobs}
     for framework in list(c.frameworks.values()):
-        groups: defaultdict[tuple[str, str], list[Task]] = defaultdict(list)
-        for task in framework.tasks.values():
-            if not is_terminal(task.state):
-                groups[task.unit.service or task.unit.need, framework.user_of(task)].append(task)
-        for (name, _), tasks in groups.items():
-            work = _of_framework(c, "running", framework, name)
-            work.tasks, work.is_service = tasks, bool(tasks[0].unit.service)
-            work.until_s = max(task.until_s for task in tasks)
-            if job := by_name.get((framework.framework_id, name)):
-                work.job, work.name = job, job.name
+        tasks = [t for t in framework.tasks.values() if not (t in listed or is_terminal(t.state))]
+        # An unreachable task that the job scheduler does not list has been given up.
+        if not JOB_FRAMEWORK_ID.fullmatch(framework.framework_id):
+            tasks += framework.unreachable_tasks.values()
+        groups: defaultdict[tuple[str, str, RunState], list[Task]] = defaultdict(list)
+        for task in tasks:
+            name = task.unit.service or task.unit.need
+            groups[name, framework.user_of(task), _state_of(c, task)].append(task)
+        for (name, _, state), group in groups.items():
+            work = _of_framework(c, state, framework, name)
+            work.tasks, work.is_service = group, bool(group[0].unit.service)
+            work.until_s = max(task.until_s for task in group)
+            if owner := by_name.get((framework.framework_id, name)):
+                work.job, work.name = owner._replace(cause=""), owner.name
+            if state is RunState.OUT_OF_CONTACT:
+                work.reason, work.detail = _ABSENT_REASON, _absence(c, group[0].agent_id, now)
             yield work
+
+
+def _of_launched_job(c: Cluster, job: QueuedJob, task_ids: Sequence[str], now: Now) -> Work:
+    work, framework = _of_job(c, job), c.frameworks.get(job.framework_id)
+    tasks = list(filter(None, map(framework.tasks.get, task_ids))) if framework else []
+    work.tasks, work.waiting = tasks, len(task_ids) - len(tasks)
+    work.until_s = max((task.until_s for task in tasks), default=math.inf)
+    work.reason = ""
+    if tasks or job.end_s:
+        work.limit_s = None
+    if job.absent_agent:
+        work.reason = _ABSENT_REASON
+        work.detail = untyped(
+            job.reason + absences.deadline_note(c, job.absent_agent, now), job.framework_id
+        )
+    return work
+
+
+def _state_of(c: Cluster, task: Task) -> RunState:
+    """Return the state of a live task that the job scheduler has not listed."""
+    agent = c.agents.get(task.agent_id)
+    is_connected = agent is not None and agent.connected
+    return of_mesos_state(task.state) if is_connected else RunState.OUT_OF_CONTACT
+
+
+def _absence(c: Cluster, agent_id: str, now: Now) -> str:
+    if (agent := c.agents.get(agent_id)) is None:
+        return ""
+    how = "disconnected" if agent.unreachable is None else "unreachable"
+    return f"{agent_name(agent.host.hostname)} is {how}{absences.deadline_note(c, agent_id, now)}"
 
 
 def waiting(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> list[Work]:
@@ -96,11 +162,11 @@ def waiting(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> list[Work]:
             found.append((place, work))
     for job in (each for each in jobs if each.waiting):
         work, place = _of_job(c, job), len(queue)
-        if work.state == "waiting":
+        if is_competing := work.state == "waiting":
             place = places.get((job.framework_id, job.need), place)
         if job.cause == "resources" and place < len(queue):
             work.queued = queue[place]
-        found.append((place + (work.state != "waiting"), work))
+        found.append((place + (not is_competing), work))
     listed = of_jobs.union(each.framework_id for each in queue)
     for framework in c.frameworks.values():
         if framework.framework_id not in listed and explain.is_waiting(c, framework, now):
@@ -127,26 +193,26 @@ def _outside_queue(c: Cluster, framework: Framework) -> Iterator[Work]:
         work.detail = next(iter(framework.needs.reductions), "")
         yield work
     if not framework.requests:
-        work = _of_framework(c, "waiting", framework, "")
+        work = _of_framework(c, RunState.WAITING, framework, "")
         work.reason = "accepts resources, but has not said what it needs"
         yield work
 
 
-def _of_framework(c: Cluster, state: str, framework: Framework, part: str) -> Work:
+def _of_framework(c: Cluster, state: RunState, framework: Framework, part: str) -> Work:
     name, unix_user = framework.info.name, effective_user(framework.info.user)
     name = name if part in ("", name) else f"{name} ({part})"
     return Work(state, c.user_of(framework), unix_user, name, framework.framework_id)
 
 
 def _of_need(c: Cluster, framework: Framework, need: Need, count: int) -> Work:
-    work = _of_framework(c, "waiting", framework, need.name)
+    work = _of_framework(c, RunState.WAITING, framework, need.name)
     work.waiting, work.size, work.limit_s = count, need.resources.scalars, need.max_task_s
-    work.is_service, work.reason = need.service, _CAUSES["resources"][1]
+    work.is_service, work.reason = need.service, _REASONS["resources"]
     return work
 
 
 def _of_job(c: Cluster, job: QueuedJob) -> Work:
-    state, reason = _CAUSES.get(job.cause, _OTHER_CAUSE)
+    state, reason = _STATES[job.run_state], _REASONS.get(job.cause, _OTHER_REASON)
     user = (job.owner if c.options.authenticate_jobs else "") or job.user
     work = Work(state, user, job.user, job.name, job.framework_id, job, job.is_service)
     work.waiting, work.size, work.limit_s = job.waiting, job.size, job.limit_s

@@ -3,7 +3,9 @@
 import itertools
 import json
 
+from master.core.queue import work
 from mesos_py.errors import Unavailable
+from mesos_py.model.queued_jobs import QueuedJob
 from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.caller import Caller, Login, Policy
@@ -127,6 +129,12 @@ class World(Cluster):
 
     def names(self):
         return [job["name"] for job in self._peek("/jobs")["jobs"]]
+
+    def queue(self):
+        """Return the master's queue of work, as `mesos-py queue` orders it."""
+        rows = json.loads(json.dumps(self._peek("/queue")["jobs"]))
+        c, jobs, now = self.core.cluster, list(map(QueuedJob._make, rows)), self.now()
+        return work.by_end(work.launched(c, jobs, now)) + work.waiting(c, jobs, now)
 
     def volumes(self):
         return self._peek("/volumes")["volumes"]

@@ -2,68 +2,97 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterator
 from functools import cache, partial
 from typing import Final
 
 from frameworks.jobs.core.api import waits
-from frameworks.jobs.core.api.views import Json
-from frameworks.jobs.core.control import outages
+from frameworks.jobs.core.api.views import Json, limit_time
 from frameworks.jobs.core.placement import demand
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state.records import Job
+from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.submissions import progress
 from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.run_states import RunState
 
 # Each explanation scans all agents.
 _MAX_EXPLAINED: Final = 20
 
 
 def listing(s: State) -> Json:
-    """List the jobs that have running or waiting tasks, in each owner's order."""
+    """List the unfinished work in each owner's order, with a row for each job and state."""
     backlog_name = cache(partial(demand.backlog_name, s))
-    counts = {job: _count_waiting(s, job) for job in s.jobs.values() if not job.is_ended_submission}
+    parts = {job: _parts(s, job) for job in s.jobs.values() if not job.is_ended_submission}
     rows, explained = [], 0
-    for job in sorted((j for j in counts if counts[j] or j.attempts), key=demand.precedence):
+    for job in sorted((j for j in parts if any(parts[j])), key=demand.precedence):
         version = job.wants[0].version if job.wants else job.current
         submission, framework = job.submission, s.find_framework(version)
-        (cause, reason), line = _cause(s, job), s.shape_lines.of(job)
-        if cause == "resources" and (explained := explained + 1) <= _MAX_EXPLAINED:
-            reason = next((each["reason"] for each in waits.describe(s, job)), "")
-        rows.append(
-            QueuedJob(
-                job=job.name,
-                name=submission.name if submission else job.name,
-                number=submission.number if submission else None,
-                owner=version.owner,
-                user=version.user,
-                framework_id=framework.id if framework else "",
-                need=backlog_name(line) if cause == "queue" and line is not None else job.name,
-                is_service=job.type != BATCH,
-                waiting=counts[job],
-                size=dict(version.spec.task.size.scalars),
-                limit_s=version.spec.timeout_s,
-                cause=cause,
-                reason=reason,
-                start_s=submission.start_at_s if submission else None,
-            )
+        queued, live = parts[job]
+        row = partial(
+            QueuedJob,
+            job.name,
+            submission.name if submission else job.name,
+            submission.number if submission else None,
+            version.owner,
+            version.user,
+            framework.id if framework else "",
+            job.type != BATCH,
+            dict(version.spec.task.size.scalars),
+            version.spec.timeout_s,
         )
-        if lost := outages.awaited(job):
-            # The master lists only the tasks of reachable agents, so these need their own row.
-            reason = outages.reason(job, lost[0])
-            rows.append(rows[-1]._replace(waiting=len(lost), cause="unreachable", reason=reason))
+        for hold, count in queued.items():
+            (cause, reason), line = _cause(s, job, hold), s.shape_lines.of(job)
+            if cause == "resources" and (explained := explained + 1) <= _MAX_EXPLAINED:
+                reason = next((each["reason"] for each in waits.describe(s, job)), "")
+            need = backlog_name(line) if cause == "queue" and line is not None else job.name
+            state = RunState.HELD if hold else RunState.WAITING
+            start_s = submission.start_at_s if submission else None
+            rows.append(row(state, count, need, cause, reason, start_s))
+        for state, tasks in live.items():
+            rows += _launched(s, job, row(state, task_ids=[]), tasks)
     return {"jobs": rows}
 
 
-def _count_waiting(s: State, job: Job) -> int:
-    # After a restart, `wants` and `waits` are empty until the job has had its turn.
-    return waits.count(s, job) or sum(len(r.fresh) for r in job.active_runs if not job.attempts)
+def _launched(s: State, job: Job, row: QueuedJob, tasks: list[Attempt]) -> Iterator[QueuedJob]:
+    """Yield a row for each framework, because an update can give a job another user or role."""
+    if not tasks:
+        yield row
+    by_framework = defaultdict(list)
+    for each in tasks:
+        by_framework[each.framework_id].append(each)
+    for framework_id, own in by_framework.items():
+        account = s.frameworks[framework_id].account
+        found = row._replace(framework_id=framework_id, owner=account.owner, user=account.user)
+        if absent := [each for each in own if progress.is_out_of_contact(s, each)]:
+            first = max(absent, key=lambda each: each.lost_s)
+            end_s = max(filter(None, map(limit_time, own)), default=None)
+            reason = waits.absence(job, first)
+            found = found._replace(reason=reason, absent_agent=first.agent_id, end_s=end_s)
+        yield found._replace(task_ids=[each.task_id for each in own])
 
 
-def _cause(s: State, job: Job) -> tuple[str, str]:
+def _parts(s: State, job: Job) -> tuple[dict[str, int], dict[RunState, list[Attempt]]]:
+    """Return the number of tasks to launch by `progress.hold_of`, and the live tasks by state."""
+    queued: dict[str, int] = {}
+    live: dict[RunState, list[Attempt]] = {}
+    if job.type != BATCH:
+        for each in job.attempts.values():
+            live.setdefault(progress.task_state(s, job, each), []).append(each)
+        return {"": count} if (count := waits.count(s, job)) else {}, live
+    for run in progress.JobProgress(s, job).unfinished:
+        if count := run.queued:
+            queued[run.hold] = queued.get(run.hold, 0) + count
+        if run.tasks:
+            for state, tasks in run.tasks_by_state().items():
+                live.setdefault(state, []).extend(tasks)
+        elif not count:
+            live.setdefault(run.state, [])
+    return queued, live
+
+
+def _cause(s: State, job: Job, hold: str) -> tuple[str, str]:
     if problem := s.rewind.hold or (job.wants[0].version.denial if job.wants else ""):
-        return "held", problem
-    if job.wants:
-        return "resources", ""
-    if job.waits:
-        return job.waits[-1].cause, job.waits[-1].reason
-    return "backoff" if job.retries else "queue", ""
+        return hold or "held", problem
+    return waits.cause(job, hold)

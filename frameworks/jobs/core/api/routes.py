@@ -17,6 +17,7 @@ from frameworks.jobs.core.api import (
     resolving,
     starting,
     submissions,
+    tasks,
     views,
     volumes,
 )
@@ -32,6 +33,7 @@ from frameworks.jobs.core.state.records import Job, Version, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
+from mesos_py.model.run_tasks import TASKS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -113,7 +115,7 @@ def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, s
     visible = [each for each in job.versions.values() if access.may_view(caller, each.user)]
     if action == "history":
         query_of(query)
-        return views.history(job, visible)
+        return views.history(s, job, visible)
     number = query_of(query, "version").get("version", str(job.current.number))
     if (version := changes.stored_version(job, number_of(number))) not in visible:
         raise NotFound("version", number)
@@ -153,6 +155,7 @@ _READS: Final[dict[str, _Read]] = {
     "/volumes": _volumes,
     "/endpoints": _endpoints,
     RESOLVE_PATH: _resolve,
+    TASKS_PATH: tasks.listing,
 }
 # Every path that answers GET. Tests read all of them after each step of a random history.
 READ_PATHS: Final = (

@@ -6,13 +6,16 @@ import heapq
 from itertools import pairwise
 from typing import Any
 
-from frameworks.jobs.core.api import definitions, waits
+from frameworks.jobs.core.api import coarse_states, definitions, waits
 from frameworks.jobs.core.control import attempts, dependencies, triggers
 from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.submissions import progress
+from frameworks.jobs.core.submissions.progress import JobProgress
 from frameworks.jobs.core.templates import refreshes
+from mesos_py.model.run_states import RunState
 
 type Json = dict[str, Any]
 
@@ -22,7 +25,7 @@ def summary(s: State, job: Job) -> Json:
     version, spec, stable, live = job.current, job.spec, job.stable, job.attempts.values()
     ready = len({(each.run, each.index) for each in live if each.ready})
     last_run = job.last_run
-    next_s = triggers.next_time_s(job)
+    next_s, runs = triggers.next_time_s(job), JobProgress(s, job)
     return {
         "name": job.name,
         "type": job.type,
@@ -36,18 +39,20 @@ def summary(s: State, job: Job) -> Json:
         "pausable": job.is_pausable(version),
         "version": version.number,
         "stable_version": stable and stable.number,
-        "state": _state(job, ready, last_run, next_s),
+        "state": _state(job, runs, ready, next_s),
+        "run_state": _run_state(job, runs, next_s),
+        "run_counts": runs.counts(),
         "instances": job.instances,
         "resources": {name: milli / 1000 for name, milli in spec.task.size.scalars.items()},
         "timeout": spec.timeout_s,
-        "limit_time": max(filter(None, map(_limit_time, live)), default=None),
+        "limit_time": max(filter(None, map(limit_time, live)), default=None),
         "on_hold": job.submission is not None and job.submission.is_held,
         "running": sum(each.ran and not each.lost_s for each in live),
         "paused_instances": sum(each.paused for each in live),
         "ready": ready,
         "waiting": waits.count(s, job),
         "update": job.update and _update(job, job.update),
-        "last_run": last_run and _run(last_run),
+        "last_run": last_run and _run(runs, last_run),
         "last_result": job.last_result,
         "after": list(spec.after),
         "schedule": spec.schedule and str(spec.schedule.times),
@@ -78,8 +83,8 @@ def status(s: State, job: Job, limit: int) -> Json:
         "tasks": [_task(s, job, each) for each in first],
         "task_count": len(live),
         "addresses": s.addresses.describe(job),
-        "ended": job.ended[::-1],
-        "runs": [_run(each) for each in reversed(job.runs.values())],
+        "ended": [_ended_task(job, each) for each in reversed(job.ended)],
+        "runs": _runs(s, job),
         "waits": waits.describe(s, job),
         "blocked": waits.is_blocked(s, job),
         "failed_dependency": dependencies.failure(s, job) or None,
@@ -88,7 +93,7 @@ def status(s: State, job: Job, limit: int) -> Json:
     }
 
 
-def history(job: Job, versions: list[Version]) -> Json:
+def history(s: State, job: Job, versions: list[Version]) -> Json:
     """Return the given versions, the runs and the events, newest first."""
     diffs = {new: definitions.diff(old, new) for old, new in pairwise(versions)}
     return {
@@ -103,12 +108,25 @@ def history(job: Job, versions: list[Version]) -> Json:
             }
             for each in reversed(versions)
         ],
-        "runs": [_run(each) for each in reversed(job.runs.values())],
+        "runs": _runs(s, job),
         "events": job.events[::-1],
     }
 
 
-def _state(job: Job, ready: int, last_run: Run | None, next_s: float | None) -> str:
+def _run_state(job: Job, runs: JobProgress, next_s: float | None) -> RunState | None:
+    """Return the state of a job's unfinished runs, or else of its last run.
+
+    Return None for a service, and for a job between runs, whose `state` says what comes next.
+    """
+    if (state := runs.state) is not None:
+        return state
+    is_suspended = job.spec.paused or (job.stopped and job.current.has_trigger)
+    if is_suspended or next_s is not None or (last_run := job.last_run) is None:
+        return None
+    return runs.of(last_run).state
+
+
+def _state(job: Job, runs: JobProgress, ready: int, next_s: float | None) -> str:
     if job.deleting:
         return "deleting"
     if job.stopped:
@@ -118,12 +136,13 @@ def _state(job: Job, ready: int, last_run: Run | None, next_s: float | None) -> 
             return "updating"
         return "running" if ready >= job.instances else "degraded"
     if job.active_runs:
-        return "running" if job.attempts else "waiting"
+        known = progress.foremost(each.last_known_state for each in runs.unfinished)
+        return coarse_states.of_active_job(known)
     if job.spec.paused:
         return "paused"
     if next_s is not None:
         return "scheduled"
-    return "waiting" if last_run is None else last_run.state
+    return "waiting" if (last_run := job.last_run) is None else last_run.state
 
 
 def _update(job: Job, update: Update) -> Json:
@@ -141,12 +160,19 @@ def _update(job: Job, update: Update) -> Json:
     }
 
 
-def _run(run: Run) -> Json:
+def _runs(s: State, job: Job) -> list[Json]:
+    runs = JobProgress(s, job)
+    return [_run(runs, each) for each in reversed(job.runs.values())]
+
+
+def _run(runs: JobProgress, run: Run) -> Json:
     listed = sum(high - low + 1 for low, high in run.failed_indices)
     return {
         "run": run.number,
         "version": run.version,
         "state": run.state,
+        "run_state": None if run.times else runs.of(run).state,
+        "has_launched": run.has_begun,
         "cause": run.cause,
         "scheduled_time": run.scheduled_s,
         "start_time": run.start_s,
@@ -163,32 +189,30 @@ def _run(run: Run) -> Json:
     }
 
 
-def _limit_time(attempt: Attempt) -> float | None:
+def limit_time(attempt: Attempt) -> float | None:
     """Return the Unix time at which an attempt reaches its time limit, which loans postpone."""
     return attempt.deadline_s + attempt.paused_s if attempt.deadline_s else None
 
 
+def _ended_task(job: Job, task: Json) -> Json:
+    run, ending = task["run"], task["state"]
+    state = run and progress.ended_task_state(job, task["task_id"], run, task["index"], ending)
+    return task | {"run_state": state}
+
+
 def _task(s: State, job: Job, attempt: Attempt) -> Json:
-    if attempt.lost_s:
-        state = "unreachable"
-    elif attempt.stopping or attempt.dying:
-        state = "stopping"
-    elif attempt.paused:
-        state = "paused"
-    elif attempt.healthy is False:
-        state = "unhealthy"
-    else:
-        state = "running" if attempt.ready else "starting"
+    state = coarse_states.of_task(progress.last_known_state(job, attempt), attempt)
     version, update = job.version_of(attempt), job.update
     trying = update is not None and not update.promoted and not attempt.stopping
     ports = list(zip(version.spec.task.ports, attempt.ports, strict=True))
     paused_s = attempt.paused_s + (s.now_s - attempt.pause_reported_s if attempt.paused else 0.0)
     return attempts.describe(attempt, state) | {
+        "run_state": progress.task_state(s, job, attempt),
         "paused_seconds": round(paused_s, 3),
         "version": version.number,
         "ready": attempt.ready,
         "canary": trying and version is job.current,
         "ports": {port.name: number for port, number in ports},
         "tcp_ports": {p.name: p.container or n for p, n in ports if n and "tcp" in p.protocols},
-        "limit_time": _limit_time(attempt),
+        "limit_time": limit_time(attempt),
     }

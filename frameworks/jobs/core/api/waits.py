@@ -12,8 +12,9 @@ from frameworks.jobs.core.placement import gangs, ranks
 from frameworks.jobs.core.placement.placer import Placer
 from frameworks.jobs.core.spec.job import BATCH, SYSTEM
 from frameworks.jobs.core.state import index_sets
-from frameworks.jobs.core.state.records import Job, Slot, Wait, Want
+from frameworks.jobs.core.state.records import Attempt, Job, Slot, Wait, Want
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.submissions.progress import is_out_of_contact
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_states import TASK_UNKNOWN
@@ -36,6 +37,23 @@ def count(s: State, job: Job) -> int:
     return held + sum(map(len, job.wants)) + sum(r.due_s > s.now_s for r in job.retries.values())
 
 
+def cause(job: Job, hold: str) -> tuple[str, str]:
+    """Return why a job's queued tasks have not launched, as the API's `cause` and a message.
+
+    `hold` is from `progress.hold_of`. For the cause "resources", `describe` has the message.
+    """
+    if hold:
+        return hold, next((each.reason for each in reversed(job.waits) if each.cause == hold), "")
+    if job.wants:
+        return "resources", ""
+    if job.waits:
+        return job.waits[-1].cause, job.waits[-1].reason
+    if job.submission is not None and job.submission.after:
+        # `job.waits` is empty because the scheduler has not processed this job since starting up.
+        return "dependency", ""
+    return "backoff" if job.retries else "queue", ""
+
+
 def is_blocked(s: State, job: Job) -> bool:
     """Return whether the master reports that some of the job's instances cannot start yet."""
     rooms = (each.room for want in job.wants if (each := s.find_framework(want.version)))
@@ -52,7 +70,7 @@ def describe(s: State, job: Job) -> list[dict[str, Any]]:
         *unplaced,
         *job.waits,
         *_others(s, job),
-        *_launched(job),
+        *_launched(s, job),
         *stuck.advice(job),
     ):
         fits = len(groups) < MAX_WAITS or (run, reason) in groups
@@ -119,22 +137,27 @@ def _others(s: State, job: Job) -> Iterator[Wait]:
             yield Wait(retry.run, [(retry.index, retry.index)], f"{delay}: {retry.message}")
 
 
-def _launched(job: Job) -> Iterator[Wait]:
+def _launched(s: State, job: Job) -> Iterator[Wait]:
     for attempt in job.attempts.values():
         if attempt.wait_reason and not attempt.stopping:
             reason = f"starting on {agent_name(attempt.host)}: {attempt.wait_reason}"
             yield Wait(attempt.run, [(attempt.index, attempt.index)], reason)
-        if not attempt.lost_s:
-            continue
-        host, wait_s = agent_name(attempt.host), job.spec.replace_after_s
-        if attempt.is_awaited:
-            reason = f"{host} is unreachable, and the gang does not fit on the other agents"
-        elif wait_s < math.inf:
-            reason = f"{host} is unreachable, and replace_after is {duration_text(wait_s)}"
-        elif job.type == BATCH:
-            reason = outages.reason(job, attempt)
-        elif attempt.reported == TASK_UNKNOWN:
-            reason = f"the master does not know {host}; stop and start the job to give its task up"
-        else:
-            reason = f"{host} is unreachable; waits for its return or for `mesos-py gone`"
-        yield Wait(attempt.run, [(attempt.index, attempt.index)], reason)
+        # A service's instance stays in service discovery until its agent is unreachable.
+        if attempt.lost_s or (attempt.run and is_out_of_contact(s, attempt)):
+            yield Wait(attempt.run, [(attempt.index, attempt.index)], absence(job, attempt))
+
+
+def absence(job: Job, attempt: Attempt) -> str:
+    """Name the agent of a task that is out of contact, and say what happens next."""
+    host, wait_s = agent_name(attempt.host), job.spec.replace_after_s
+    if not attempt.lost_s:
+        return f"{host} is disconnected"
+    if attempt.is_awaited:
+        return f"{host} is unreachable, and the gang does not fit on the other agents"
+    if wait_s < math.inf:
+        return f"{host} is unreachable, and replace_after is {duration_text(wait_s)}"
+    if job.type == BATCH:
+        return outages.reason(job, attempt)
+    if attempt.reported == TASK_UNKNOWN:
+        return f"the master does not know {host}; stop and start the job to give its task up"
+    return f"{host} is unreachable; waits for its return or for `mesos-py gone`"

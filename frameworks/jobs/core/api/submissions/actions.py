@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.api import access, changes, starting
+from frameworks.jobs.core.api import access, changes, coarse_states, starting
 from frameworks.jobs.core.api.inputs import body_of, number_of
 from frameworks.jobs.core.api.submissions import queries, updating
 from frameworks.jobs.core.api.views import Json
@@ -38,7 +38,8 @@ class _Call(NamedTuple):
     indices: list[int]
 
     def in_state(self, *states: str) -> list[int]:
-        return [index for index in self.indices if self.progress.state_of(index) in states]
+        coarse, known = coarse_states.OF_SUBMISSION, self.progress.last_known_state_of
+        return [index for index in self.indices if coarse[known(index)] in states]
 
     def tasks(self) -> list[Attempt]:
         """Return the attempts of the selected indices. For a gang, return all members."""

@@ -5,21 +5,30 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import Final
 
-from frameworks.jobs.core.api import waits
+from frameworks.jobs.core.api import coarse_states, waits
 from frameworks.jobs.core.api.views import Json
-from frameworks.jobs.core.control import outages
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.results import usage_view
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.run_states import QUEUED, RunState
 
 # A reply explains why at most this many submissions are waiting, because each explanation scans all
 # agents.
 _MAX_EXPLAINED: Final = 20
 _LINE_FIELDS: Final = attrgetter(
-    "owner", "role", "user", "members", "resources", "timeout_s", "start_at_s", "nice"
+    "owner",
+    "role",
+    "user",
+    "members",
+    "resources",
+    "timeout_s",
+    "start_at_s",
+    "is_held",
+    "held_by",
+    "nice",
 )
 
 
@@ -40,32 +49,29 @@ class Viewer:
         """
         progress = Progress(self._s, submission)
         view = _header(submission)
-        view["state"] = progress.state
+        view["run_state"] = progress.state
+        view["state"] = coarse_states.OF_SUBMISSION[progress.last_known_state]
         cause, view["message"] = "", submission.message
         if progress.job is not None and progress.run is not None:
-            cause, view["message"] = self._wait(progress.job)
-        if progress.job is not None and (lost := outages.awaited(progress.job)):
-            view["message"] = outages.reason(progress.job, lost[0])
+            cause, view["message"] = self._wait(progress.job, progress.hold)
+        if progress.job is not None and progress.absent:
+            first = max(progress.absent.values(), key=lambda each: each.lost_s)
+            view["message"] = waits.absence(progress.job, first)
         job = self._s.ledger.job_of(submission)
         if any(warnings := (submission.outputs_warning, job.undelivered if job else "")):
             view["warning"] = "; ".join(filter(None, warnings))
         if indices is None:
-            view["counts"] = progress.counts()
+            view["run_counts"], last_known = progress.counts()
+            view["counts"] = coarse_states.of_counts(last_known)
         else:
             wall_s = self._s.now.wall_s
             view["records"] = [_record(progress, index, cause, wall_s) for index in indices]
         return view
 
-    def _wait(self, job: Job) -> tuple[str, str]:
-        """Return why the pending indices wait, as a cause code and a message."""
-        if not job.wants:
-            if job.waits:
-                return job.waits[-1].cause, job.waits[-1].reason
-            if job.submission is not None and job.submission.after:
-                # `job.waits` is empty because the scheduler has not processed this job since
-                # starting up. Infer the cause from the stored dependencies.
-                return "dependency", ""
-            return "backoff" if job.retries else "queue", ""
+    def _wait(self, job: Job, hold: str) -> tuple[str, str]:
+        """Return why the queued indices have not started, as a cause code and a message."""
+        if (found := waits.cause(job, hold))[0] != "resources":
+            return found
         self._explained += 1
         described = waits.describe(self._s, job) if self._explained <= _MAX_EXPLAINED else None
         return "resources", described[0]["reason"] if described else "waits for resources"
@@ -143,21 +149,25 @@ def _header(submission: Submission) -> Json:
 
 
 def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> Json:
-    submission, state = progress.submission, progress.state_of(index)
-    view: Json = {"index": index, "state": state}
+    submission, state = progress.submission, progress.last_known_state_of(index)
+    view: Json = {"index": index, "run_state": state, "state": coarse_states.OF_SUBMISSION[state]}
     result, restarts = submission.results.get(index), submission.restarts(index)
     if progress.is_gang and progress.run is not None:
         restarts = progress.run.restarts
     if (attempt := progress.live.get(index)) is not None:
         view |= _live(submission, attempt)
-        if lost := progress.lost.get(index):
-            view |= {"cause": "unreachable", "message": f"{agent_name(lost.host)} is unreachable"}
         notice, until_s = attempt.notice
         if wall_s < until_s and attempt.is_up:
             view["message"] = notice
-        if state == "stopping":
+        if absent := progress.absent.get(index):
+            view["run_state"] = progress.state_of(index)
+            how = "unreachable" if absent.lost_s else "disconnected"
+            view["message"] = f"{agent_name(absent.host)} is {how}"
+            if absent.lost_s:
+                view["cause"] = "unreachable"
+        if state is RunState.STOPPING:
             view["cancelling"] = progress.is_cancelled(index)
-    elif state == "pending":
+    elif state in QUEUED:
         view["cause"] = wait_cause
     elif result is None or result.state == "pending":
         view |= _without_task(submission)

@@ -2,9 +2,7 @@
 
 import pytest
 
-from master.core.queue import work
 from mesos_py.errors import InvalidValue
-from mesos_py.model.queued_jobs import QueuedJob
 from tests.kit.job_world.world import batch, service
 from tests.unit.frameworks.jobs.core.test_notifications import World
 
@@ -93,10 +91,10 @@ def test_status_queue_and_one_notification_name_both_commands(world):
     world.fail_over()
     world.run_for(OUTAGE_S)
 
-    jobs = list(map(QueuedJob._make, world.shell.peek("/queue")["jobs"]))
-    [row] = work.waiting(world.core.cluster, jobs, world.now())
+    [row] = world.queue()
     [mail] = world.queued("body")
-    assert (row.state, row.reason) == ("blocked", "waits for an unreachable agent")
+    assert (row.run_state, row.state) == ("out of contact", "blocked")
+    assert row.reason == "the master has no connection to its agent"
     assert world.column(number, "cause") == ["unreachable"]
     for text in (row.detail, mail, world.get(number)["message"], world.wait_reason(job)):
         assert f"mesos-py job requeue {number} --unreachable" in text

@@ -16,9 +16,7 @@ from tests.kit.job_world.world import batch, service
 
 
 def listed(world):
-    c, jobs = world.core.cluster, list(map(QueuedJob._make, world.shell.peek("/queue")["jobs"]))
-    found = work.by_end(work.running(c, jobs)) + work.waiting(c, jobs, world.now())
-    return [(each.job.number or each.name, each.state) for each in found]
+    return [(each.job.number or each.name, each.state) for each in world.queue()]
 
 
 def extend_first_task(world, limit_s, force=False):

@@ -71,7 +71,8 @@ def test_ended_jobs_and_queued_submissions_leave_room_for_a_service(world, monke
         world.apply(batch(f"old-{number}", delete_after="7d"))
         world.run_for(6)
     assert world.deploy(service()) == "complete"
-    assert world.names() == ["old-7", "old-8", "old-9", "web"]
+    queued = sorted(f"job-{number}" for number in range(2, 21, 2))
+    assert world.names() == [*queued, "old-7", "old-8", "old-9", "web"]
     assert world.column(1, "state") == ["succeeded"]
     with pytest.raises(NotFound, match="job submissions 1"):
         world.status("job-1")
