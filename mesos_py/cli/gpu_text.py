@@ -38,9 +38,9 @@ def summary(queue: Row) -> Iterator[str]:
         yield f"Not in the total: {shortened(hosts, 200)}"
 
 
-def state(entry: Row) -> str:
-    """Return the state of an entry of the queue, with the use of its GPUs if that is known."""
-    parts = [entry["state"]]
+def use(entry: Row) -> str:
+    """Say how an entry of the queue uses its GPUs, or return "" if that is unknown."""
+    parts = []
     if entry["gpu_utilization"] is not None:
         parts.append(f"GPU use {output.gpu_use(entry['gpu_utilization'])}")
     if entry["idle_gpus"]:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.human_units import format_duration
 from mesos_py.cli.output import Row, printable
+from mesos_py.model.run_states import QUEUED, RunState
 from mesos_py.resources.scalars import MILLI
 from mesos_py.resources.wording import scalars_in_words
 from mesos_py.transport.json_calls import with_all_fields
@@ -59,7 +60,7 @@ def outlook(entry: Row, now_s: float) -> str:
     """Say when waiting work is expected to start or, if that is unknown, why it waits."""
     if (start_s := entry["start_time"]) is None:
         return str(entry["reason"])
-    if entry["state"] == "deferred":
+    if entry["run_state"] == RunState.HELD:
         return f"deferred until {local_time(start_s)}"
     if not entry["start_is_certain"]:
         return f"starts in about {span(max(1, start_s - now_s))} (an estimate)"
@@ -70,19 +71,26 @@ def answer(queue: Row, position: int) -> list[str]:
     """Say in one line how an entry stands, and in a second line who is ahead of waiting work."""
     entry, now_s = queue["entries"][position], queue["time"]
     text = outlook(entry, now_s)
-    if entry["state"] == "running":
+    if entry["run_state"] == RunState.RUNNING:
         end_s = entry["end_time"]
         text = f"running, {'no time limit' if end_s is None else span(end_s - now_s) + ' left'}"
+    elif entry["run_state"] not in QUEUED:
+        text = ": ".join(filter(None, (entry["run_state"], text)))
     tasks = f", {entry['tasks']} tasks" * (entry["tasks"] > 1)
     lines = [f"{title(entry)}{tasks}: {text}"]
-    if entry["state"] == "waiting":
-        ahead = Counter(e["user"] for e in queue["entries"][:position] if e["state"] == "waiting")
+    if _competes(entry):
+        ahead = Counter(e["user"] for e in queue["entries"][:position] if _competes(e))
         parts = [f"{n} job{'s' * (n > 1)} of {user}" for user, n in ahead.items()]
         if len(parts) > _MAX_USERS_AHEAD:
             parts[_MAX_USERS_AHEAD:] = ["and others"]
         note = " (not counting work that you may not view)" * queue["restricted"]
         lines.append(f"  ahead in the queue: {', '.join(parts) or 'nothing'}{note}")
     return list(map(printable, lines))
+
+
+def _competes(entry: Row) -> bool:
+    """Return whether an entry waits for resources, rather than for a dependency or a backoff."""
+    return bool(entry["run_state"] == RunState.WAITING and entry["state"] == "waiting")
 
 
 def idle_bookings(queue: Row) -> list[str]:

@@ -12,6 +12,7 @@ from typing import Any
 
 from mesos_py.base.consumption import utilization
 from mesos_py.model.drains import is_deadline
+from mesos_py.model.run_tasks import of_mesos_state, run_and_index
 from mesos_py.model.task_devices import MEASURED, devices_of
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.model.task_units import GANG_LABEL
@@ -223,6 +224,7 @@ def task_number(task: types_pb2.Task) -> str | None:
 def task_row(task: types_pb2.Task) -> Json:
     last = task.statuses[-1] if task.statuses else types_pb2.TaskStatus()
     ended, used = last.exit_status, last.total_usage
+    run, index = run_and_index(task.framework_id.value, task.task_id.value) or (None, None)
     return {
         "id": task.task_id.value,
         "name": task.name,
@@ -230,6 +232,9 @@ def task_row(task: types_pb2.Task) -> Json:
         "framework_id": task.framework_id.value,
         "agent_id": task.agent_id.value,
         "state": _name(types_pb2.TaskState, task.state),
+        "run": run,
+        "index": index,
+        "run_state": of_mesos_state(task.state).value if run else None,
         "source": _enum(last, "source", types_pb2.TaskStatus.Source),
         "reason": _enum(last, "reason", types_pb2.TaskStatus.Reason),
         "message": last.message or None,

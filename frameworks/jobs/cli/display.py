@@ -15,6 +15,7 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable
 from mesos_py.errors import shortened
+from mesos_py.model.run_states import NOT_STARTED, QUEUED, RunState
 from mesos_py.resources.gpus import count_gpus
 
 _RECENT_RUNS: Final = 5
@@ -41,6 +42,11 @@ def counted(count: int, noun: str) -> str:
 
 def with_message(text: str, row: Row) -> str:
     return f"{text}: {row['message']}" if row["message"] else text
+
+
+def state_of(row: Row) -> str:
+    """Return the state of a job, run or ended task. Only what is not a run has no `run_state`."""
+    return str(row["run_state"] or row["state"])
 
 
 def run_progress(run: Row) -> str:
@@ -96,7 +102,7 @@ def _detail(job: Row) -> str:
     if (update := job["update"]) and update["state"] != "complete":
         parts.append(f"version {update['version']} {update['state'].replace('_', ' ')}")
     if run := job["last_run"]:
-        outcome = run_progress(run) if run["state"] == "running" else run["state"]
+        outcome = run_progress(run) if run["end_time"] is None else run["run_state"]
         parts.append(f"run {run['run']}: {outcome}")
     if paused := job["paused_instances"]:
         parts.append(f"{counted(paused, 'instance')} lending CPUs")
@@ -105,16 +111,40 @@ def _detail(job: Row) -> str:
     return "; ".join(parts)
 
 
+def _running(job: Row) -> int:
+    count = job["run_counts"].get(RunState.RUNNING, 0) if job["type"] == "batch" else job["running"]
+    return int(count)
+
+
+def _waiting(job: Row) -> int:
+    if job["type"] != "batch":
+        return int(job["waiting"])
+    return sum(job["run_counts"].get(each, 0) for each in QUEUED)
+
+
+def _instances(job: Row) -> str:
+    paused = f" ({job['paused_instances']} lending CPUs)" if job["paused_instances"] else ""
+    running = f"{_running(job)} running{paused}"
+    if job["type"] != "batch":
+        return f"{_ready(job)} ready, {running}, {job['waiting']} waiting"
+    counts = {RunState.WAITING: 0} | job["run_counts"]
+    others = (f"{count} {state}" for state, count in counts.items() if state != RunState.RUNNING)
+    return ", ".join((running, *others))
+
+
 def _task_state(task: Row) -> str:
-    state = "ready" if task["ready"] and not task["run"] else str(task["state"])
-    state = "lending" if state == "paused" else state
+    if task["run"] or task["run_state"] == RunState.OUT_OF_CONTACT:
+        state = str(task["run_state"])
+    else:
+        state = "ready" if task["ready"] else str(task["state"])
+        state = "lending" if state == "paused" else state
     if lent_s := task["paused_seconds"]:
         state += f" (lent CPUs for {format_duration(lent_s)})"
     return f"{state} (canary)" if task["canary"] else state
 
 
 def _duration(run: Row) -> str:
-    if run["start_time"] is None or run["state"] in ("missed", "skipped"):
+    if not run["has_launched"] or run["run_state"] in NOT_STARTED:
         return ""
     return format_duration(max(0.0, (run["end_time"] or time.time()) - run["start_time"]))
 
@@ -133,7 +163,7 @@ def _repeat_hint(job: Json) -> str:
     if run["state"] in ("running", "succeeded") or job["running"] or job["waiting"]:
         return ""
     command = f"mesos-py job start {job['name']} --repeat {run['run']}"
-    return f"`{command}` runs the time of the {run['state']} run {run['run']}"
+    return f"`{command}` runs the time of the {state_of(run)} run {run['run']}"
 
 
 def _image_digests(job: Json) -> list[str]:
@@ -154,17 +184,19 @@ def _address(row: Row) -> str:
 
 
 _VERSION: Final = column("version", right=True)
+_STATE: Final = Column("STATE", state_of)
 _INDEX: Final = column("index", right=True)
 _HOST: Final = Column("HOST", lambda row: agent_name(row["host"]))
 _NUMBER: Final = Column("NUMBER", lambda row: str(row["submission"] or ""), right=True)
 _RUN: Final = column("run", right=True)
 _TIME: Final = Column("TIME", lambda row: _moment(row["time"]))
 _JOBS: Final = (
-    *map(column, ("name", "type", "state")),
+    *map(column, ("name", "type")),
+    _STATE,
     _VERSION,
     Column("READY", _ready, right=True),
-    column("running", right=True),
-    column("waiting", right=True),
+    Column("RUNNING", lambda job: str(_running(job)), right=True),
+    Column("WAITING", lambda job: str(_waiting(job)), right=True),
     Column("DETAIL", _detail),
 )
 _TASKS: Final = (
@@ -202,7 +234,7 @@ _GPU_USAGE: Final = (
 _ENDED: Final = (
     _INDEX,
     _VERSION,
-    column("state"),
+    _STATE,
     _HOST,
     column("exit_code", "EXIT", right=True),
     *USAGE,
@@ -213,7 +245,8 @@ _ENDED: Final = (
 _RUNS: Final = (
     _RUN,
     _VERSION,
-    *map(column, ("state", "cause")),
+    _STATE,
+    column("cause"),
     Column("TIME", lambda row: _moment(row["scheduled_time"] or row["start_time"])),
     Column("AGO", _run_age, right=True),
     Column("DURATION", _duration, right=True),
@@ -258,6 +291,9 @@ def show_jobs(reply: Json) -> None:
         table(reply["jobs"], (_JOBS[0], *number, *owner, *_JOBS[1:]))
     else:
         click.echo("no jobs", err=True)
+    for each in reply.get("unlisted", ()):
+        more = f"{each['user']} has {each['count']} more {each['run_state']}"
+        echo(f"{more}; `mesos-py job submissions --active` lists them.")
     if "warning" in reply:
         say(f"warning: {reply['warning']}")
     for job in reply["jobs"]:
@@ -274,19 +310,17 @@ def show_jobs(reply: Json) -> None:
 def show_job(job: Json) -> None:
     """Print a job's state, why its instances wait, and its tasks."""
     is_batch, stable = job["type"] == "batch", job["stable_version"]
-    paused = f" ({job['paused_instances']} lending CPUs)" if job["paused_instances"] else ""
-    counts = f"{job['running']} running{paused}, {job['waiting']} waiting"
     facts = [
         ("Job", f"{job['name']} ({job['type']})"),
         ("Number", job["submission"]),
-        ("State", job["state"]),
+        ("State", state_of(job)),
         ("Version", f"{job['version']}" + (f" (stable: {stable})" if stable else "")),
         ("Owner", job["owner"]),
         ("Runs as", f"user {job['user']}, role {job['role']}"),
         ("Framework", ", ".join(job["framework_ids"])),
         ("Priority", job["priority"]),
         ("Labels", ", ".join(f"{key}={value}" for key, value in job["labels"].items())),
-        ("Instances", counts if is_batch else f"{_ready(job)} ready, {counts}"),
+        ("Instances", _instances(job)),
         *(("Address", f"{text} ({name})") for name, text in job["addresses"].items()),
         ("Update", job["update"] and describe_update(job)),
         *(("Image", text) for text in _image_digests(job)),

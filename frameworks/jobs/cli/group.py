@@ -12,7 +12,7 @@ from frameworks.jobs.cli.connection import complete_name, connect
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import commands as submission_commands
-from frameworks.jobs.cli.submissions import controls, tables, targets
+from frameworks.jobs.cli.submissions import controls, targets
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
@@ -206,8 +206,6 @@ def list_(session: Session) -> None:
 def _show_jobs(session: Session) -> None:
     jobs = session.client.request("GET", "/jobs")
     session.show(jobs, display.show_jobs)
-    if not session.as_json:
-        tables.mention_queue(session.client, jobs)
 
 
 @command.command()

@@ -80,10 +80,10 @@ def _run_ended(number: int | None, job: Json) -> Progress:
     if run["state"] == "running" and (failure := job["failed_dependency"]):
         return Progress(f"run {number} keeps waiting: {failure}", Exit.NEGATIVE)
     if run["state"] == "running":
-        return Progress(f"run {number}: {display.run_progress(run)}, {job['running']} running")
+        return Progress(f"run {number} {run['run_state']}: {display.run_progress(run)}")
     if run["state"] == "succeeded":
         return Progress(f"run {number} succeeded", Exit.OK)
-    text = f"run {number} {run['state']}: {display.run_progress(run)}"
+    text = f"run {number} {run['run_state']}: {display.run_progress(run)}"
     return Progress(display.with_message(text, run), Exit.NEGATIVE)
 
 
@@ -192,7 +192,8 @@ class _Reporter:
             is_expected = task["state"] == "killed" or (task["state"] == "finished" and task["run"])
             if is_current and not is_expected and task["task_id"] not in self._ended:
                 self._failed_task = task["task_id"]
-                self._say(display.with_message(f"instance {task['index']} {task['state']}", task))
+                text = f"instance {task['index']} {display.state_of(task)}"
+                self._say(display.with_message(text, task))
         self._ended = {task["task_id"] for task in job["ended"]}
 
     def _report_waits(self, job: Json) -> None:

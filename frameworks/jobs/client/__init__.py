@@ -21,6 +21,7 @@ from frameworks.jobs.client.submission_types import (
     Usage,
 )
 from mesos_py.base.lazy_exports import find_export
+from mesos_py.model.run_states import RunState
 
 if TYPE_CHECKING:
     from frameworks.jobs.client.job_types import Change, Endpoint, Job, Outcome, Run, Task, Update
@@ -55,6 +56,7 @@ __all__ = [
     "Reservation",
     "Role",
     "Run",
+    "RunState",
     "Submission",
     "Task",
     "TimeLimits",

@@ -55,6 +55,7 @@ class Task:
     system_cpu_time: float | None = None
     gpu_utilization: float | None = None
     peak_gpu_memory: int | None = None
+    run_state: str | None = None
 
 
 @dataclass
@@ -73,6 +74,8 @@ class Run:
     failed: int
     failed_indices: str
     message: str
+    # The value of a `RunState`, or None for a missed or skipped time.
+    run_state: str | None = None
 
 
 @dataclass
@@ -120,6 +123,8 @@ class Job:
     runs: Sequence[Run] = ()
     wait_reasons: Sequence[str] = ()
     addresses: Mapping[str, str] = field(default_factory=dict)
+    run_state: str | None = None
+    run_counts: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass

@@ -77,6 +77,8 @@ class Record:
     peak_gpu_memory: int | None = None
     # Why the previous attempt ended, if the index is waiting or running again.
     previous_message: str = ""
+    # The value of a `RunState`, from which `state` is derived.
+    run_state: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # Fields that a stored pickle lacks get their defaults.
@@ -112,6 +114,9 @@ class Submission:
     warning: str = ""
     # The operator who holds the submission, if any.
     held_by: str = ""
+    # As in `Record`, and the number of indices in each such state if `counts` is set.
+    run_state: str = ""
+    run_counts: Mapping[str, int] = field(default_factory=dict)
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # Fields that a stored pickle lacks get their defaults.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from math import ceil
 
-from frameworks.jobs.client import Listing, Record, Submission
+from frameworks.jobs.client import Listing, Record, RunState, Submission
 from frameworks.slurm.core import file_names, job_ids, ranges
 from frameworks.slurm.core.errors import invalid
 from frameworks.slurm.core.nodes import DEFAULT_PARTITION
@@ -36,6 +36,8 @@ CODES = {
     "SPECIAL_EXIT": "SE",
 }
 ACTIVE = frozenset(("PENDING", "RUNNING", "COMPLETING"))
+# By the `state` of a record, which the server derives from its `run_state`. Slurm has no state for
+# work that is out of contact, so such work keeps its last known state, with the reason NodeDown.
 _STATES = {
     "pending": "PENDING",
     "running": "RUNNING",
@@ -163,6 +165,8 @@ class Job:
     def reason(self) -> str:
         """Slurm's reason code for why the job is pending or has ended."""
         cause = self.record.cause or ""
+        if self.record.run_state == RunState.OUT_OF_CONTACT:
+            return "NodeDown"
         if self.state == "PENDING":
             if cause == "dependency" and self.detail("array-job") and not self.submission.after:
                 cause = "limit"

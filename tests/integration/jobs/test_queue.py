@@ -32,7 +32,7 @@ def test_tenants_see_a_public_queue_and_control_only_their_own_work(tmp_path):
         acls.write_text(json.dumps(json.loads(acls.read_text()) | {"public_queue": True}))
         cli("admin", "security", "apply", str(cluster.authority.directory))
         row = " ".join(cli("bob", "queue").splitlines()[-1].split())
-        assert row == "1 alice train 1 1 CPU, 512 MB 1 h on hold"
+        assert row == "1 alice train held 1 1 CPU, 512 MB 1 h on hold"
         assert cli("bob", "explain", "1") == "1 (train) of alice: on hold\n"
 
         cli("bob", "job", "release", "1", code=1)

@@ -231,6 +231,7 @@ def show_status(session: Session, target: Target, limit: int | None) -> int:
     found = results.read(session.client, [target])
     for each in found:
         each.counts, count = tables.row_of(each)["counts"], len(each.records)
+        each.run_counts = tables.run_counts(each)
         del each.records[1000 if limit is None else limit :]
         live_usage.add_to_submission(session.client, each)
         if limit is None and len(each.records) < count:

@@ -12,11 +12,11 @@ from frameworks.jobs.cli import display
 from frameworks.jobs.cli.submissions import tables
 from frameworks.jobs.cli.submissions.targets import Target
 from mesos_py.base.exit_codes import Exit
+from mesos_py.model.run_states import ENDED, RunState
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient, Submission
 
-_ENDED: Final = ("succeeded", "failed", "cancelled")
 _REPORT_INTERVAL_S: Final = 1.0
 
 
@@ -48,7 +48,7 @@ def wait(client: JobClient, targets: Sequence[Target], timeout_s: float | None) 
     code = Exit.OK
     for target in targets:
         try:
-            if _follow(client, target, until_s) != "succeeded":
+            if _follow(client, target, until_s) != RunState.SUCCEEDED:
                 code = Exit.NEGATIVE
         except TimeoutError as error:
             display.say(f"--wait-timeout expired: {error}")
@@ -65,7 +65,7 @@ def _follow(client: JobClient, target: Target, until_s: float) -> str:
         [number], records=index is not None, timeout_s=until_s - time.monotonic()
     ):
         part = each if index is None else each.records[index]
-        is_new, state = state != part.state, part.state
+        is_new, state = state != part.run_state, part.run_state
         counts = (
             f" ({tables.progress(tables.row_of(each))})" if part is each and each.count > 1 else ""
         )
@@ -75,8 +75,8 @@ def _follow(client: JobClient, target: Target, until_s: float) -> str:
             display.say(text)
         if each.warning and each.warning != warning:
             display.say(f"warning: {(warning := each.warning)}")
-        if index is not None and state in _ENDED:
+        if index is not None and state in ENDED:
             break
-    if state == "failed":
+    if state == RunState.FAILED:
         display.say(f"see `mesos-py job submissions {title}` and `mesos-py job logs {title}`")
     return state

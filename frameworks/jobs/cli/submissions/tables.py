@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
@@ -16,10 +16,11 @@ from mesos_py.base.human_units import format_duration
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli.output import Column, Row, amount
 from mesos_py.errors import shortened
+from mesos_py.model.run_states import NOT_STARTED
 from mesos_py.resources.gpus import count_gpus
 
 if TYPE_CHECKING:
-    from frameworks.jobs.client import Dependency, JobClient, Record, Submission
+    from frameworks.jobs.client import Dependency, Record, Submission
 
 _SCREEN_ROWS: Final = 20
 
@@ -29,22 +30,28 @@ def _flat(value: Submission | Record | Dependency) -> Json:
     return {each.name: getattr(value, each.name) for each in fields(value)}
 
 
+def run_counts(submission: Submission) -> Mapping[str, int]:
+    """Return the number of indices in each state."""
+    return submission.run_counts or Counter(each.run_state for each in submission.records)
+
+
 def row_of(submission: Submission) -> Json:
     """Return a submission as --json prints it."""
     return _flat(submission) | {
         "after": list(map(_flat, submission.after)),
         "records": list(map(_flat, submission.records)),
         "counts": submission.counts or Counter(each.state for each in submission.records),
+        "run_counts": run_counts(submission),
     }
 
 
 def progress(row: Row) -> str:
     """Format the number of indices in each state."""
-    return ", ".join(f"{count} {state}" for state, count in row["counts"].items() if count)
+    return ", ".join(f"{count} {state}" for state, count in row["run_counts"].items() if count)
 
 
 def _duration(record: Row) -> str:
-    if record["start_time"] is None:
+    if record["start_time"] is None or record["run_state"] in NOT_STARTED:
         return ""
     return format_duration(max(0.0, (record["end_time"] or time.time()) - record["start_time"]))
 
@@ -69,14 +76,16 @@ def _merged(records: Sequence[Row]) -> Iterator[Row]:
 _SUBMISSIONS: Final = (
     Column("NUMBER", lambda row: str(row["number"]), right=True),
     Column("NAME", lambda row: shortened(row["name"], 40)),
-    *map(column, ("owner", "user", "state")),
+    *map(column, ("owner", "user")),
+    column("run_state", "STATE"),
     Column("INDICES", progress),
     age_column("AGE", "submit_time"),
     column("message"),
 )
 _RECORDS: Final = (
     Column("INDEX", lambda row: f"{row['number']}_{row['index']}"),
-    *map(column, ("state", "cause")),
+    column("run_state", "STATE"),
+    column("cause"),
     Column("EXIT", _exit, right=True),
     Column("HOSTS", lambda row: shortened(",".join(map(agent_name, row["hosts"])), 60)),
     Column("DURATION", _duration, right=True),
@@ -106,16 +115,3 @@ def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
         for each in submissions:
             if each.warning:
                 display.say(f"warning: {each.warning}")
-
-
-def mention_queue(client: JobClient, jobs: Json) -> None:
-    """Print the number of active submissions that the job list does not show."""
-    # A reply without `storage` means that the job scheduler is not running. Return early, because
-    # listing submissions would start the scheduler.
-    if "storage" not in jobs or "warning" in jobs:
-        return
-    listed = {job["name"] for job in jobs["jobs"]}
-    active = client.submissions(active=True, records=False).submissions
-    if count := sum(each.job not in listed for each in active):
-        what = display.counted(count, "queued submission")
-        display.say(f"not listed: {what}; see `mesos-py job submissions --active`")

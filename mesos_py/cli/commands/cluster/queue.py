@@ -137,7 +137,7 @@ def _lines(queue: Row, show_all: bool) -> Iterator[str]:
     yield ""
     counts, shown = Counter[tuple[str, str]](), []
     for entry in queue["entries"]:
-        counts[key := (entry["state"], entry["user"])] += 1
+        counts[key := (entry["run_state"], entry["user"])] += 1
         if show_all or counts[key] <= _ROWS_PER_USER:
             shown.append(entry)
     yield from output.aligned(shown, _columns(queue["time"])) if shown else ["No work to list."]
@@ -164,8 +164,9 @@ def _columns(now_s: float) -> list[Column]:
         Column("NUMBER", lambda row: output.amount(row["number"]), right=True),
         Column("USER", lambda row: row["user"]),
         Column("NAME", name),
+        Column("STATE", lambda row: row["run_state"]),
         Column("TASKS", lambda row: output.amount(row["tasks"] or None), right=True),
         Column("RESOURCES", lambda row: resources(row["resources"])),
         Column("TIME-LEFT", lambda row: queue_text.time_left(row, now_s)),
-        Column("STATUS", lambda row: queue_text.outlook(row, now_s) or gpu_text.state(row)),
+        Column("DETAIL", lambda row: queue_text.outlook(row, now_s) or gpu_text.use(row)),
     ]

@@ -16,11 +16,12 @@ from mesos_py.cli.names import short_ids
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.errors import InvalidValue, NotFound, Unavailable
 
 if TYPE_CHECKING:
+    from mesos_py.cli.run_tasks import RunTasks
     from mesos_py.operator import OperatorClient
-    from mesos_py.v1.types_pb2 import TaskState
+    from mesos_py.v1.types_pb2 import Task, TaskState
 
 _PREFIX = "TASK_"
 # The default --limit on tasks read from the history, without and with --since.
@@ -45,8 +46,8 @@ SINCE_LIMIT = 100_000
     "--state",
     "states",
     metavar="STATE[,...]",
-    help="Only tasks in these states, such as RUNNING,FAILED. RUNNING includes lending tasks. "
-    "Implies --all.",
+    help="Only tasks in these Mesos states, such as RUNNING,FAILED. RUNNING includes lending "
+    "tasks. Implies --all.",
 )
 @click.option(
     "--all/--active",
@@ -87,10 +88,13 @@ def command(
       mesos-py tasks                            # active tasks
       mesos-py tasks --state FAILED --since 2d  # recent failures
 
+    A task of a batch job has the state that `queue` and `job status` show, such as running. Any
+    other task has its Mesos state, such as RUNNING.
+
     With --since, list every task that was active in that period. If the history lacks part of it,
     or --limit cuts it short, the command says why and exits with status 5.
     """
-    from mesos_py.cli import find, history, rows
+    from mesos_py.cli import find, history, rows, run_tasks
     from mesos_py.model.history_records import launch_key
     from mesos_py.model.task_states import TASK_UNREACHABLE, TERMINAL
     from mesos_py.v1 import history_pb2
@@ -116,6 +120,10 @@ def command(
         framework_id = find.framework(client, framework).id.value if framework else None
         # One completed task is enough to choose the hint for an empty list.
         found = client.tasks(framework_id, max_completed=1)
+    of_runs, note = _ask_job_scheduler(client)
+    if of_runs is not None:
+        found = [*_of_framework(client, run_tasks.unrecorded(of_runs, found), framework), *found]
+        note = "" if framework or agent or states or as_json else run_tasks.queued_note(of_runs)
     listed = [
         rows.task_row(each)
         for each in found
@@ -125,6 +133,8 @@ def command(
     ]
     _fill_hostnames(client, listed)
     _fill_users(client, listed)
+    if of_runs is not None:
+        run_tasks.fill(client, of_runs, listed)
     ended = [row for row in listed if row["ended"]]
     omitted = max(0, len(ended) - limit) if limit else 0
     if omitted:
@@ -138,6 +148,8 @@ def command(
             else "no active tasks (use --all to include terminated ones)"
         )
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty=hint)
+    if note:
+        click.echo(f"mesos-py tasks: {note}", err=True)
     if omitted or stored.next_page:
         # Truncation makes the result incomplete only with --since. Otherwise the user asked for
         # just the latest tasks.
@@ -145,6 +157,28 @@ def command(
         texts.append("older tasks match too; raise --limit to list them")
     history.report("tasks", stored.coverage)
     return Exit.INCOMPLETE if is_exact and stored.coverage.gaps else Exit.OK
+
+
+def _ask_job_scheduler(client: OperatorClient) -> tuple[RunTasks | None, str]:
+    """Return the tasks of runs, or a warning. The master's tasks are listed in either case."""
+    from mesos_py.cli import run_tasks
+
+    try:
+        return run_tasks.fetch(client), ""
+    except Unavailable as error:
+        return None, f"the tasks of jobs may be outdated or missing: {error.message}"
+
+
+def _of_framework(client: OperatorClient, tasks: list[Task], text: str | None) -> list[Task]:
+    from mesos_py.cli import find
+
+    if not (tasks and text):
+        return tasks
+    try:
+        framework_id = find.framework(client, text).id.value
+    except NotFound:
+        return []  # The framework is known only to the history, so it has no live task.
+    return [each for each in tasks if each.framework_id.value == framework_id]
 
 
 def _fill_hostnames(client: OperatorClient, listed: list[dict[str, Any]]) -> None:
@@ -210,6 +244,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("STATE", _state),
         *if_used("HEALTH", _health),
         *if_used("NUMBER", lambda row: row.get("number") or ""),
+        *if_used("RUN", _run),
         *if_used("USER", lambda row: row.get("user") or ""),
         Column(
             "AGENT",
@@ -233,11 +268,21 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     ]
 
 
+def _run(row: Row) -> str:
+    """Name the run and the index of a task whose NUMBER does not, such as a named job's."""
+    is_unnamed = row.get("run") and not (row["number"] and row["run"] == 1)
+    return f"{row['run']}, index {row['index']}" if is_unnamed else ""
+
+
 def _state(row: Row) -> str:
+    if state := row.get("run_state"):
+        return str(state)
     return "LENDING" if row.get("paused") else str(row["state"].removeprefix(_PREFIX))
 
 
 def _message(row: Row) -> str:
+    if row.get("paused") and row.get("run_state"):
+        return f"lends its CPUs {row['pause_message'] or ''}".rstrip()
     return (row["pause_message"] if row.get("paused") else row["message"]) or ""
 
 

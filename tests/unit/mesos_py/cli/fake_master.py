@@ -7,6 +7,8 @@ from typing import NoReturn
 import grpc
 
 from mesos_py.errors import MesosPyError, NotFound
+from mesos_py.model.job_requests import json_response
+from mesos_py.model.run_tasks import TASKS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.resources import Resources
 from mesos_py.transport import rpc
@@ -112,7 +114,9 @@ class FakeMaster(OperatorServiceServicer):
         return getattr(self, f"_{kind.lower()}")(request)
 
     def CallJobs(self, request, context):
-        """Answer as a job scheduler in which no name matches any work."""
+        """Answer as a job scheduler that has no tasks, and in which no name matches any work."""
+        if request.path.endswith(TASKS_PATH):
+            return json_response({"tasks": [], "queued": {}, "run_states": {}})
         assert request.path.endswith(RESOLVE_PATH), request.path
         return jobs_pb2.Response(status=200, body=b'{"work": null}')
 

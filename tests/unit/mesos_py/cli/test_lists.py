@@ -62,6 +62,9 @@ def test_task_json_row_contains_all_fields(master, cli):
             "framework_id": F0,
             "agent_id": A0,
             "state": "TASK_FAILED",
+            "run": None,
+            "index": None,
+            "run_state": None,
             "source": "SOURCE_EXECUTOR",
             "reason": "REASON_COMMAND_EXECUTOR_FAILED",
             "message": "Command exited with status 3",
@@ -120,7 +123,7 @@ def test_unknown_task_fields_are_null_in_json(master, cli):
     assert nulls == {
         "source", "reason", "message", "exit_code", "signal", "pid", "launched", "started",
         "ended", "user", "role", "executor_id", "healthy", "check", "hostname", "pause_message",
-        "number", "peak_memory", "gpu_utilization", "peak_gpu_memory",
+        "number", "peak_memory", "gpu_utilization", "peak_gpu_memory", "run", "index", "run_state",
     }  # fmt: skip
 
 

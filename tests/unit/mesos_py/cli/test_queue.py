@@ -15,6 +15,7 @@ pytestmark = pytest.mark.long
 @pytest.fixture(autouse=True)
 def _sweep(master):
     waiting = {"state": "waiting", "user": "ann", "name": "[red]\x1b[2J\n", "reason": "no room"}
+    waiting["run_state"] = "waiting"
     entries = [waiting | {"number": number} for number in range(1, 26)]
     entries.append(waiting | {"number": 26, "user": "bob", "name": "big", "start_time": 7200})
     master.queue = {"entries": entries, "shares": {"ann\x1b": 0.5}}

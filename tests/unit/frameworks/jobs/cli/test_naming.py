@@ -190,7 +190,7 @@ def test_status_says_that_an_index_was_preempted_while_it_waits_and_runs_again(l
     lab.run_for(10)
     urgent = lab.submit("run_s=9999", cpus=4, priority=1)
     lab.until(lambda: lab.column(urgent, "state") == ["running"])
-    assert re.search(r"1_\d +pending .* previous attempt: Preempted", cli("job", "status", "1").out)
+    assert re.search(r"1_\d +waiting .* previous attempt: Preempted", cli("job", "status", "1").out)
 
     assert cli("job", "cancel", str(urgent)).out == f"cancelled submission {urgent}\n"
     lab.until(lambda: lab.column(1, "state") == ["running"] * 3)

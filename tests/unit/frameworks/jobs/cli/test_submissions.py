@@ -103,9 +103,12 @@ def test_status_prefers_a_job_name_to_a_number(cli, submit):
     assert json.loads(cli("job", "status", "1", "--json").out)["type"] == "service"
 
 
-def test_job_list_mentions_queued_submissions(cli, submit):
-    submit()
-    assert "1 queued submission;" in cli("job", "status").err
+def test_job_list_lists_queued_submissions_and_counts_those_beyond_twenty(cli, submit):
+    for _ in range(22):
+        submit()
+    _, *rows, rest = cli("job", "status").out.splitlines()
+    assert [row.split()[3] for row in rows] == ["waiting"] * 20
+    assert rest.endswith("has 2 more waiting; `mesos-py job submissions --active` lists them.")
 
 
 def test_detached_run_is_a_submission(cli, submit):
@@ -139,7 +142,7 @@ def test_status_of_a_long_array_merges_equal_rows_only_in_the_table(cli, submit)
     submit(fields="instances = 400")
     cli("job", "cancel", "1_7")
     rows = [line.split()[:2] for line in cli("job", "status", "1").out.splitlines()[5:]]
-    assert rows == [["1_0-6", "pending"], ["1_7", "cancelled"], ["1_8-399", "pending"]]
+    assert rows == [["1_0-6", "waiting"], ["1_7", "cancelled"], ["1_8-399", "waiting"]]
     assert len(cli("job", "status", "1", "--json").json["submissions"][0]["records"]) == 400
 
 

@@ -87,7 +87,7 @@ def test_status_and_listing_show_a_paused_instance(capsys):
     display.show_job(status)
     display.show_jobs({"jobs": [status], "orphans": []})
     out = capsys.readouterr().out
-    for text in "1 running (1 lending CPUs)", "1 instance lending", "lending (lent CPUs for 10":
+    for text in "1 running (1 lending CPUs)", "1 instance lending", "running (lent CPUs for 10":
         assert text in out
 
     world.run_for(30)
