@@ -9,6 +9,7 @@ from master.console.cache import Pacer
 from master.console.paging import PAGE_SIZE, Json, Query
 from master.plans.reports import as_dict
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.run_states import QUEUED
 from mesos_py.v1.queue_pb2 import Entry, Gpu
 
 HOSTS_PER_PAGE: Final = 32
@@ -34,7 +35,7 @@ async def home(query: Query) -> Json:
         for entry in queue.entries:
             if is_mine := me in (None, entry.user):
                 lists["mine"].append(entry)
-            if entry.state != "running":
+            if entry.run_state in QUEUED:
                 lists["waiting"].append(entry)
             elif not is_mine:
                 lists["others"].append(entry)

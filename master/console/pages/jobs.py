@@ -15,6 +15,7 @@ from master.console.paging import PAGE_SIZE, Json, Query, searchable
 from mesos_py.config.textfiles import decode_text, parse_json
 from mesos_py.config.types import parse_duration
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.model.run_states import RunState
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.model.time_limits import limit_of
 from mesos_py.v1.operator_pb2 import Call
@@ -25,7 +26,7 @@ _ACTIONS: Final = ("scale", "restart", "promote", "rollback", "start", "stop", "
 _SUBMISSION_ACTIONS: Final = ("cancel", "hold", "release", "requeue")
 _JOB_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
     "name": lambda job: job["name"],
-    "state": lambda job: job["state"],
+    "state": lambda job: job["run_state"] or job["state"],
     "type": lambda job: job["type"],
     "running": lambda job: job["running"],
     "next": lambda job: job["next_run_time"] or math.inf,
@@ -33,7 +34,7 @@ _JOB_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
 }
 _TASK_ORDERS: Final[dict[str, Callable[[Json], Any]]] = {
     "index": lambda task: (task["run"], task["index"], task["version"]),
-    "state": lambda task: (task["ready"], task["state"]),
+    "state": lambda task: (task["ready"], _task_state(task)),
     "version": lambda task: task["version"],
     "host": lambda task: task["host"] or "",
     "started": lambda task: task["start_time"] or 0.0,
@@ -53,8 +54,9 @@ async def jobs(query: Query) -> Json:
         if wanted in ("", each["type"]) or (wanted == "attention" and _needs_attention(each))
     ]
     page = await searchable(query, found, _job_text, _JOB_ORDERS, "name").page(query, dict)
+    unlisted = sum(each["count"] for each in reply.get("unlisted", ()))
     orphans = [_with_agent(query, each) for each in reply["orphans"][:PAGE_SIZE]]
-    return page | {"orphans": orphans, "orphan_count": len(reply["orphans"])}
+    return page | {"orphans": orphans, "orphan_count": len(reply["orphans"]), "unlisted": unlisted}
 
 
 async def job(query: Query) -> Json:
@@ -171,6 +173,7 @@ def _needs_attention(job: Json) -> bool:
     update = job["update"] and job["update"]["state"]
     return (
         job["state"] == "degraded"
+        or job["run_state"] == RunState.OUT_OF_CONTACT
         or (job["waiting"] > 0 and not job["running"])
         or update in ("awaiting_promotion", "rolling_back", "rolled_back", "failed", "halted")
         or job["last_result"] == "failed"
@@ -179,15 +182,20 @@ def _needs_attention(job: Json) -> bool:
 
 def _job_text(job: Json) -> str:
     labels = (f"{key}={value}" for key, value in job["labels"].items())
-    return " ".join([job["name"], job["state"], job["owner"] or "", job["role"], *labels])
+    state = job["run_state"] or job["state"]
+    return " ".join([job["name"], state, job["owner"] or "", job["role"], *labels])
+
+
+def _task_state(task: Json) -> str:
+    """Return the state that the page shows. A service's instance is also ready or unhealthy."""
+    if task["run"] or task["run_state"] == RunState.OUT_OF_CONTACT:
+        return str(task["run_state"])
+    return "ready" if task["state"] == "running" else str(task["state"])
 
 
 def _task_text(task: Json) -> str:
-    state = task["state"]
-    if state == "running" and not task["run"]:
-        state = "ready"
     canary = "canary" if task["canary"] else ""
-    return f"instance {task['index']} {task['host']} {state} {canary}"
+    return f"instance {task['index']} {task['host']} {_task_state(task)} {canary}"
 
 
 def _with_agent(query: Query, task: Json) -> Json:

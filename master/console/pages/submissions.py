@@ -46,8 +46,8 @@ async def submission(query: Query) -> Json:
         return found | {"records": ended, "covered": len(found["records"])}
 
     found = await query.cache.get(query.key("offset", "limit"), fetch)
-    orders = {"state": lambda each: (each["state"] != "failed", each["index"])}
-    records = searchable(query, found["records"], itemgetter("state"), orders, "state")
+    orders = {"state": lambda each: (each["run_state"] != "failed", each["index"])}
+    records = searchable(query, found["records"], itemgetter("run_state"), orders, "state")
     return found | {"records": await records.page(query, dict)}
 
 
@@ -61,4 +61,4 @@ async def _list(query: Query, pacer: Pacer, wanted: dict[str, str]) -> Json:
 
 
 def _text(row: Json) -> str:
-    return f"#{row['number']} {row['name']} {row['state']} {row.get('owner', row['user'])}"
+    return f"#{row['number']} {row['name']} {row['run_state']} {row.get('owner', row['user'])}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from master.console.pages import run_tasks
 from master.console.pages.names import agent_ref, amounts
 from master.console.paging import Json, Query
 from master.console.wording import outcome
@@ -25,6 +26,7 @@ def row(c: Cluster, record: history_pb2.Record) -> Json:
         "agent": agent_ref(c, task.agent_id.value),
         "role": task.allocation_role,
         "state": short_name(task.state),
+        "run_state": run_tasks.default_state(framework_id, task.task_id.value, task.state),
         "ended": task.ended_time,
         "started": task.launched_time or None,
         "active": False,
@@ -45,8 +47,10 @@ async def page(query: Query, states: Iterable[pb.TaskState.ValueType]) -> Json:
         page=query.text("page"),
     )
     found = await query.operator.history.tasks(wanted, query.view.caller)
+    rows = [row(query.cluster, each) for each in found.records]
+    await run_tasks.fill(query, rows)
     return {
-        "rows": [row(query.cluster, each) for each in found.records],
+        "rows": rows,
         "next": found.next_page,
         "notices": [*found.coverage.gaps, *found.coverage.notes],
     }

@@ -8,7 +8,7 @@ from typing import Any, Final
 from master.api.operator.convert import task_message
 from master.api.operator.lookups import find_task
 from master.console import permissions, revisions, wording
-from master.console.pages import task_history
+from master.console.pages import run_tasks, task_history
 from master.console.pages.names import agent_ref, amounts, find_framework, framework_ref
 from master.console.paging import Json, Listing, Query
 from master.core import explain
@@ -70,6 +70,7 @@ def _row(c: Cluster, task: Task) -> Json:
         "agent": agent_ref(c, task.agent_id),
         "role": task.role,
         "state": "LENDING" if task.is_lending else short_name(task.state),
+        "run_state": run_tasks.default_state(task.framework_id, task.task_id, task.state),
         "ended": task.ended_wall_s,
         "started": task.launched_wall_s,
         "active": not is_terminal(task.state),
@@ -106,7 +107,9 @@ async def tasks(query: Query) -> Json:
 
     size = sum(map(_count, by_id.values()))
     listing = Listing(size, sources, matching, _ORDERS, "-started")
-    return await listing.page(query, lambda each: _row(c, each))
+    page = await listing.page(query, lambda each: _row(c, each))
+    await run_tasks.fill(query, page["rows"])
+    return page
 
 
 def _count(framework: Framework) -> int:
@@ -121,10 +124,12 @@ async def history(query: Query) -> Json:
 async def task(query: Query) -> Json:
     """Describe one task and its status history. `launched` selects one launch of a reused ID."""
     try:
-        return _recent_task(query)
+        found = _recent_task(query)
     except NotFound as unknown:
         record = await task_history.find(query, unknown)
-    return task_history.row(query.cluster, record) | _details(record.task)
+        found = task_history.row(query.cluster, record) | _details(record.task)
+    await run_tasks.fill(query, [found])
+    return found
 
 
 def _recent_task(query: Query) -> Json:

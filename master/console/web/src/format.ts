@@ -68,3 +68,9 @@ let skew = 0;
 /** Measure ages against the master's clock, which may differ from the browser's. */
 export const setMasterTime = (time: number) => void (skew = time - Date.now() / 1000);
 export const now = () => Date.now() / 1000 + skew;
+
+/** Format the number of indices in each state, as in "2 running, 8 waiting". */
+export const stateCounts = (counts: Record<string, number>) =>
+  Object.entries(counts)
+    .map(([state, count]) => `${number(count)} ${state}`)
+    .join(", ");

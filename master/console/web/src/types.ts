@@ -89,6 +89,7 @@ export interface Task extends Ref {
   agent: Ref;
   role: string;
   state: string;
+  run_state: string | null;
   started: number | null;
   ended: number | null;
   active: boolean;

@@ -53,7 +53,7 @@ async def test_reservation_lists_its_allocated_part_and_its_users(scene):
 
 async def test_home_returns_one_page_of_hosts_and_work_but_counts_everything(scene):
     gpus = [{"agent_id": str(each // 8), "state": "free"} for each in range(8 * 33)]
-    queue = Queue(gpus=gpus, entries=[{"state": "waiting"}] * 60)
+    queue = Queue(gpus=gpus, entries=[{"run_state": "waiting"}] * 60)
     scene.service.queue.get = AsyncMock(return_value=SimpleNamespace(get_queue=queue))
     page = await scene.page("home", offset="32")
     assert [(each["id"], len(each["gpus"])) for each in page["hosts"]["rows"]] == [("32", 8)]

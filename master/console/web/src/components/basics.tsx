@@ -113,15 +113,19 @@ export function Loaded<T>(props: {
 
 const TONES = {
   good: "active connected running released accepted healthy ready succeeded complete stable",
-  warn: "staging starting killing killed draining drained deactivated disconnected notified declined updating stopping deleting waiting canary awaiting_promotion rolling rolling_back skipped paused lending pending held deferred blocked",
-  bad: "failed error lost dropped gone gone_by_operator unreachable down unhealthy degraded rolled_back halted missed missing withheld short",
+  warn: "staging starting killing killed draining drained deactivated disconnected notified declined updating stopping deleting waiting canary awaiting_promotion rolling rolling_back skipped paused lending held",
+  bad: "failed error lost dropped gone gone_by_operator unreachable down unhealthy degraded rolled_back halted missed missing withheld short out_of_contact",
 };
 
 export function Badge({ state }: { state: string }) {
-  const name = state.toLowerCase();
+  const name = state.toLowerCase().replaceAll(" ", "_");
   const tone = Object.entries(TONES).find(([, states]) => states.split(" ").includes(name));
   return <span class={`badge ${tone?.[0] ?? ""}`}>{name.replaceAll("_", " ")}</span>;
 }
+
+/** Return the server's state of a run or of a run's task, or else the row's own state. */
+export const stateOf = (row: { state: string; run_state?: string | null }) =>
+  row.run_state ?? row.state;
 
 export function Time({ at }: { at: number | null }) {
   if (!at) return <>–</>;

@@ -3,7 +3,7 @@
 import type { Amounts, Device, Ref } from "../types";
 
 export interface Entry {
-  state: string;
+  run_state: string;
   number?: string;
   user: string;
   name: string;

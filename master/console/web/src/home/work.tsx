@@ -19,13 +19,14 @@ export function WorkName({ entry }: { entry: Entry }) {
 }
 
 function timing(row: Entry) {
-  if (row.state === "running") return <TimeLeft until={row.end_time} />;
+  if (!["held", "waiting", "starting"].includes(row.run_state))
+    return <TimeLeft until={row.end_time} />;
   if (!row.start_time) return row.time_limit ? `asks for ${period(row.time_limit)}` : "–";
-  const when = row.state === "deferred" ? "after" : row.start_is_certain ? "within" : "in about";
+  const when = row.run_state === "held" ? "after" : row.start_is_certain ? "within" : "in about";
   return `starts ${when} ${period(row.start_time - now())}`;
 }
 
-const runsOnGpus = (row: Entry) => row.state === "running" && !!row.resources.gpus;
+const runsOnGpus = (row: Entry) => row.run_state === "running" && !!row.resources.gpus;
 
 const USER: Column<Entry> = { title: "User", cell: (row) => row.user };
 const GPU_USE: Column<Entry> = {
@@ -48,7 +49,7 @@ export const WorkTable = ({ entries, own }: { entries: Entries; own?: boolean })
       columns={[
         { title: "Job", cell: (row) => <WorkName entry={row} /> },
         ...(own ? [] : [USER]),
-        { title: "State", cell: (row) => <Badge state={row.state} /> },
+        { title: "State", cell: (row) => <Badge state={row.run_state} /> },
         { title: "Time", class: "nowrap", cell: timing },
         ...(entries.rows.some(runsOnGpus) ? [GPU_USE] : []),
         { title: "Tasks", class: "number", cell: (row) => number(row.tasks) },

@@ -1,5 +1,5 @@
 import { useLive } from "../api";
-import { Badge, Card, Empty, Loaded, Time } from "../components/basics";
+import { Badge, Card, Empty, Loaded, stateOf, Time } from "../components/basics";
 import { CopyButton } from "../components/copy";
 import { Table } from "../components/table";
 import { duration, now, number } from "../format";
@@ -8,6 +8,10 @@ import { Repeat, RollBack } from "./actions";
 import type { History, Run, Status, Version } from "./types";
 
 const hasRun = (run: Run) => !["missed", "skipped"].includes(run.state);
+
+/** Whether a run has a start time and a run time to show. */
+export const hasStarted = (run: Run) =>
+  run.has_launched && !["held", "waiting", "starting"].includes(run.run_state ?? "");
 
 function RunLink({ job, run }: { job: Status; run: Run }) {
   if (!hasRun(run)) return <>{run.run ? `Run ${run.run}` : "–"}</>;
@@ -35,7 +39,7 @@ export const Runs = ({ job }: { job: Status }) => (
             class: "nowrap",
             cell: (row) => (
               <>
-                <Badge state={row.state} /> {row.times > 1 && `${number(row.times)} times`}
+                <Badge state={stateOf(row)} /> {row.times > 1 && `${number(row.times)} times`}
               </>
             ),
           },
@@ -51,13 +55,13 @@ export const Runs = ({ job }: { job: Status }) => (
           {
             title: "Started",
             class: "nowrap",
-            cell: (row) => <Time at={hasRun(row) ? row.start_time : null} />,
+            cell: (row) => <Time at={hasStarted(row) ? row.start_time : null} />,
           },
           {
             title: "Run time",
             class: "number",
             cell: (row) =>
-              hasRun(row) && row.start_time
+              hasStarted(row) && row.start_time
                 ? duration((row.end_time ?? now()) - row.start_time)
                 : "–",
           },

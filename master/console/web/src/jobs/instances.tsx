@@ -22,10 +22,11 @@ const nameOf = (row: Instance) =>
   row.run ? `Run ${row.run}, instance ${row.index}` : `Instance ${row.index}`;
 
 function State({ row }: { row: Instance }) {
-  const serves = !row.run && row.state === "running";
+  const isOwn = !row.run && row.run_state !== "out of contact";
+  const state = isOwn ? (row.state === "running" ? "ready" : row.state) : row.run_state!;
   return (
     <>
-      <Badge state={serves ? "ready" : row.state} /> {row.canary && <Badge state="canary" />}
+      <Badge state={state} /> {row.canary && <Badge state="canary" />}
     </>
   );
 }

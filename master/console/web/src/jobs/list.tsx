@@ -11,19 +11,22 @@ import {
   NameLink,
   RoleLink,
   Search,
+  stateOf,
   Time,
   TimeLeft,
 } from "../components/basics";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
-import { amounts, number, plural } from "../format";
-import { route } from "../router";
+import { amounts, number, plural, stateCounts } from "../format";
+import { href, route } from "../router";
 import type { Page, Session } from "../types";
+import { hasStarted } from "./history";
 import { taskHref } from "./instances";
 import type { Job, TaskRef } from "./types";
 
 interface Listing extends Page<Job> {
   orphans: TaskRef[];
   orphan_count: number;
+  unlisted: number;
 }
 
 const EXAMPLE = `name = "web"
@@ -32,19 +35,19 @@ command = "exec python3 -m http.server $PORT"
 ports = [{ name = "http" }]`;
 
 export function instanceCounts(job: Job): string {
-  const active =
-    job.type === "batch"
-      ? `${number(job.running)} running`
-      : `${number(job.ready)} of ${number(job.instances)} ready`;
+  if (job.type === "batch") return stateCounts(job.run_counts) || "0 running";
+  const active = `${number(job.ready)} of ${number(job.instances)} ready`;
   return job.waiting ? `${active}, ${number(job.waiting)} waiting` : active;
 }
 
 function Latest({ job }: { job: Job }) {
   const latest = job.update ?? job.last_run;
   if (!latest) return <>–</>;
+  const at =
+    latest.end_time ?? (job.update || hasStarted(job.last_run!) ? latest.start_time : null);
   return (
     <>
-      <Badge state={latest.state} /> <Time at={latest.end_time ?? latest.start_time} />
+      <Badge state={stateOf(latest)} /> {!!at && <Time at={at} />}
     </>
   );
 }
@@ -52,7 +55,7 @@ function Latest({ job }: { job: Job }) {
 export const JOB_COLUMNS: Column<Job>[] = [
   { title: "Job", sort: "name", cell: (row) => <JobLink name={row.name} /> },
   { title: "Number", cell: (row) => row.submission ?? "–" },
-  { title: "State", sort: "state", cell: (row) => <Badge state={row.state} /> },
+  { title: "State", sort: "state", cell: (row) => <Badge state={stateOf(row)} /> },
   { title: "Type", sort: "type", cell: (row) => row.type },
   { title: "Instances", sort: "-running", class: "nowrap", cell: instanceCounts },
   { title: "Last update or run", class: "nowrap", cell: (row) => <Latest job={row} /> },
@@ -151,6 +154,12 @@ function JobList() {
             />
           )}
         </Loaded>
+        {!!live.data?.unlisted && (
+          <p class="quiet">
+            <a href={href("submissions", {})}>Submissions</a> lists {number(live.data.unlisted)}{" "}
+            more that are held or waiting.
+          </p>
+        )}
       </Card>
       {!!live.data?.orphan_count && <Orphans page={live.data} />}
     </>

@@ -11,6 +11,7 @@ import {
   Loaded,
   Notice,
   RoleLink,
+  stateOf,
   Time,
   TimeLeft,
 } from "../components/basics";
@@ -20,7 +21,7 @@ import { TaskDetails } from "../pages/task-details";
 import { route } from "../router";
 import type { Session } from "../types";
 import { Actions, isSubmission } from "./actions";
-import { Definition, Events, Runs, Versions } from "./history";
+import { Definition, Events, hasStarted, Runs, Versions } from "./history";
 import { Ended, Instances, Waits } from "./instances";
 import { instanceCounts, JobsOff } from "./list";
 import { PastSubmission, Results } from "./results";
@@ -40,7 +41,7 @@ const UpdateProgress = ({ job, update }: { job: Status; update: Update }) => (
 );
 
 const RunProgress = ({ run }: { run: Run }) => (
-  <Card title={`Run ${run.run}`} tools={<Badge state={run.state} />}>
+  <Card title={`Run ${run.run}`} tools={<Badge state={stateOf(run)} />}>
     {run.message && <Notice>{run.message}</Notice>}
     <Bar
       parts={[
@@ -50,7 +51,13 @@ const RunProgress = ({ run }: { run: Run }) => (
     />
     <p class="progress">
       {number(run.succeeded)} of {plural(run.instances, "instance")} succeeded ·{" "}
-      {number(run.failed)} failed · started <Time at={run.start_time} />
+      {number(run.failed)} failed
+      {hasStarted(run) && (
+        <>
+          {" "}
+          · started <Time at={run.start_time} />
+        </>
+      )}
     </p>
   </Card>
 );
@@ -167,7 +174,7 @@ function JobDetails() {
             <Header
               title={job.name}
               parent={job.submission ? ["submissions", "Submissions"] : ["jobs", "Jobs"]}
-              state={job.on_hold && job.state === "waiting" ? "held" : job.state}
+              state={stateOf(job)}
             >
               <Actions job={job} />
             </Header>

@@ -11,7 +11,7 @@ import { usageColumns } from "./usage";
 
 interface Result extends Usage {
   index: number;
-  state: string;
+  run_state: string;
   exit_code?: number;
   signal?: string;
   hosts?: string[];
@@ -47,14 +47,14 @@ export function Results(props: { number: number; framework?: string }) {
             <Table<Result>
               rows={records.rows}
               rowKey={(row) => String(row.index)}
-              note={(row) => row.state !== "succeeded" && row.message}
+              note={(row) => row.run_state !== "succeeded" && row.message}
               columns={[
                 {
                   title: "Task",
                   class: "nowrap",
                   cell: (row) => <IndexLink row={row} framework={props.framework} />,
                 },
-                { title: "State", cell: (row) => <Badge state={row.state} /> },
+                { title: "State", cell: (row) => <Badge state={row.run_state} /> },
                 { title: "Exit code", cell: (row) => row.exit_code ?? row.signal ?? "–" },
                 { title: "Host", cell: (row) => row.hosts?.join(", ") ?? "–" },
                 {
@@ -78,7 +78,11 @@ export const PastSubmission = (props: { number: string }) => (
   <Loaded title="Job" live={useLive<Details>("submission", { number: props.number, limit: 1 })}>
     {(found) => (
       <>
-        <Header title={found.name} parent={["submissions", "Submissions"]} state={found.state} />
+        <Header
+          title={found.name}
+          parent={["submissions", "Submissions"]}
+          state={found.run_state}
+        />
         <Card>
           <Facts
             items={[

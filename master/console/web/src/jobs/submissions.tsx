@@ -1,13 +1,13 @@
-// Lists of submissions. Unlike the job list, they include unnamed work that waits or has ended.
+// Lists of submissions. Unlike the job list, they include unnamed work that has ended.
 import { useLive } from "../api";
 import { Badge, Card, Empty, Header, Loaded, NameLink, Search, Time } from "../components/basics";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
-import { amounts, number } from "../format";
+import { amounts, stateCounts } from "../format";
 import { href, type Params } from "../router";
 import type { Page } from "../types";
 import type { Submission } from "./types";
 
-type Row = Submission & { counts: Record<string, number> };
+type Row = Submission & { run_counts: Record<string, number> };
 
 // The job scheduler builds the whole list for each request.
 const POLL_MS = 6000;
@@ -20,7 +20,7 @@ export const SUBMISSION_COLUMNS: Column<Row>[] = [
       <NameLink name={`#${number} ${name}`} to={href("job", { name: job, number })} />
     ),
   },
-  { title: "State", cell: (row) => <Badge state={row.state} /> },
+  { title: "State", cell: (row) => <Badge state={row.run_state} /> },
   {
     title: "Ended",
     sort: "-ended",
@@ -29,10 +29,7 @@ export const SUBMISSION_COLUMNS: Column<Row>[] = [
   },
   {
     title: "Indices",
-    cell: (row) =>
-      Object.entries(row.counts)
-        .map(([state, count]) => `${number(count)} ${state}`)
-        .join(", "),
+    cell: (row) => stateCounts(row.run_counts),
   },
   { title: "Resources of each", class: "nowrap", cell: (row) => amounts(row.resources) },
   { title: "Owner", cell: (row) => row.owner ?? row.user },

@@ -15,6 +15,8 @@ export interface Run {
   run: number | null;
   version: number;
   state: string;
+  run_state: string | null;
+  has_launched: boolean;
   cause: string;
   scheduled_time: number | null;
   start_time: number | null;
@@ -42,6 +44,8 @@ export interface Job {
   version: number;
   stable_version: number | null;
   state: string;
+  run_state: string | null;
+  run_counts: Record<string, number>;
   instances: number;
   running: number;
   ready: number;
@@ -68,7 +72,7 @@ export interface Submission {
   number: number;
   name: string;
   job: string;
-  state: string;
+  run_state: string;
   owner?: string;
   user: string;
   count: number;
@@ -90,6 +94,7 @@ export interface Instance extends TaskRef, Usage {
   run: number;
   version: number;
   state: string;
+  run_state: string | null;
   start_time: number | null;
   message: string | null;
   canary?: boolean;

@@ -16,6 +16,7 @@ import {
   Notice,
   RoleLink,
   Search,
+  stateOf,
   Time,
 } from "../components/basics";
 import { Copyable } from "../components/copy";
@@ -70,7 +71,7 @@ export const TASK_COLUMNS: Column<Task>[] = [
     sort: "name",
     cell: (row) => <NameLink name={row.name} to={taskHref(row)} />,
   },
-  { title: "State", sort: "state", cell: (row) => <Badge state={row.state} /> },
+  { title: "State", sort: "state", cell: (row) => <Badge state={stateOf(row)} /> },
   { title: "Framework", cell: (row) => <FrameworkLink to={row.framework} /> },
   { title: "Role", cell: (row) => <RoleLink name={row.role} /> },
   { title: "Agent", cell: (row) => <AgentLink to={row.agent} /> },
@@ -297,7 +298,7 @@ export function TaskPage() {
           <Header
             title={task.name}
             parent={task.job ? ["job", `Job ${task.job}`, { name: task.job }] : ["tasks", "Tasks"]}
-            state={task.state}
+            state={stateOf(task)}
           >
             {task.active && task.may_change && (
               <Action
