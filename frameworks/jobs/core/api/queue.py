@@ -95,4 +95,6 @@ def _parts(s: State, job: Job) -> tuple[dict[str, int], dict[RunState, list[Atte
 def _cause(s: State, job: Job, hold: str) -> tuple[str, str]:
     if problem := s.rewind.hold or (job.wants[0].version.denial if job.wants else ""):
         return hold or "held", problem
-    return waits.cause(job, hold)
+    cause, reason = waits.cause(job)
+    # A hold takes effect at once, but the job's reason follows only in its next round.
+    return (hold, "") if hold and hold != cause else (cause, reason)

@@ -37,13 +37,11 @@ def count(s: State, job: Job) -> int:
     return held + sum(map(len, job.wants)) + sum(r.due_s > s.now_s for r in job.retries.values())
 
 
-def cause(job: Job, hold: str) -> tuple[str, str]:
+def cause(job: Job) -> tuple[str, str]:
     """Return why a job's queued tasks have not launched, as the API's `cause` and a message.
 
-    `hold` is from `progress.hold_of`. For the cause "resources", `describe` has the message.
+    The cause is the obstacle that the job's latest round found. For "resources", `describe` has the message.
     """
-    if hold:
-        return hold, next((each.reason for each in reversed(job.waits) if each.cause == hold), "")
     if job.wants:
         return "resources", ""
     if job.waits:

@@ -214,22 +214,11 @@ class Progress:
     Attributes:
         job: The submission's job, or None once the submission has ended.
         run: The job's active run, or None.
-        hold: See `hold_of`.
         live: The attempts by index. A gang is represented by its lowest-ranked live member.
         absent: The attempts that are out of contact, by index. Any such member represents its gang.
     """
 
-    __slots__ = (
-        "_retrying",
-        "_whole",
-        "absent",
-        "hold",
-        "is_gang",
-        "job",
-        "live",
-        "run",
-        "submission",
-    )
+    __slots__ = ("_retrying", "_whole", "absent", "is_gang", "job", "live", "run", "submission")
 
     def __init__(self, s: State, submission: Submission) -> None:
         self.submission, self.is_gang = submission, _is_gang(submission)
@@ -240,12 +229,10 @@ class Progress:
         self.absent: dict[int, Attempt] = {}
         self._retrying: set[int] = set()
         self._whole: RunProgress | None = None
-        self.hold = ""
         if job is None or run is None:
             return
         tasks = [each for each in job.attempts.values() if each.run == RUN]
         self._whole = RunProgress(s, job, run, tasks)
-        self.hold = self._whole.hold
         if job.retries:
             self._retrying = {each.index for each in job.retries.values() if each.run == RUN}
         if tasks:

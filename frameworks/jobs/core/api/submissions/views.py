@@ -53,7 +53,7 @@ class Viewer:
         view["state"] = coarse_states.OF_SUBMISSION[progress.last_known_state]
         cause, view["message"] = "", submission.message
         if progress.job is not None and progress.run is not None:
-            cause, view["message"] = self._wait(progress.job, progress.hold)
+            cause, view["message"] = self._wait(progress.job)
         if progress.job is not None and progress.absent:
             first = max(progress.absent.values(), key=lambda each: each.lost_s)
             view["message"] = waits.absence(progress.job, first)
@@ -68,9 +68,9 @@ class Viewer:
             view["records"] = [_record(progress, index, cause, wall_s) for index in indices]
         return view
 
-    def _wait(self, job: Job, hold: str) -> tuple[str, str]:
+    def _wait(self, job: Job) -> tuple[str, str]:
         """Return why the queued indices have not started, as a cause code and a message."""
-        if (found := waits.cause(job, hold))[0] != "resources":
+        if (found := waits.cause(job))[0] != "resources":
             return found
         self._explained += 1
         described = waits.describe(self._s, job) if self._explained <= _MAX_EXPLAINED else None
