@@ -111,7 +111,11 @@ def launched(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> Iterator[Work]:
             work = _of_framework(c, state, framework, name)
             work.tasks, work.is_service = group, bool(group[0].unit.service)
             work.until_s = max(task.until_s for task in group)
-            if owner := by_name.get((framework.framework_id, name)):
+            # A starting task was launched after the job scheduler answered. Any other task that it
+            # did not list has been given up, so that task's state is not the state of its job.
+            if state is RunState.STARTING and (
+                owner := by_name.get((framework.framework_id, name))
+            ):
                 work.job, work.name = owner._replace(cause=""), owner.name
             if state is RunState.OUT_OF_CONTACT:
                 work.reason, work.detail = _ABSENT_REASON, _absence(c, group[0].agent_id, now)

@@ -72,7 +72,7 @@ class History:
         queue = {}
         for each in self.world.queue():
             # The master can know of a task that the job scheduler has given up.
-            if each.job is not None and each.job.run_state == each.run_state:
+            if each.job is not None:
                 counts = queue.setdefault(each.job.job, Counter())
                 counts[each.run_state] += each.waiting + len(each.tasks)
         listed = peek("/jobs:tasks")
