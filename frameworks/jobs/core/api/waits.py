@@ -40,7 +40,8 @@ def count(s: State, job: Job) -> int:
 def cause(job: Job) -> tuple[str, str]:
     """Return why a job's queued tasks have not launched, as the API's `cause` and a message.
 
-    The cause is the obstacle that the job's latest round found. For "resources", `describe` has the message.
+    The cause is the obstacle that the job's latest round found. For "resources", `describe` has
+    the message.
     """
     if job.wants:
         return "resources", ""
