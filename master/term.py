@@ -123,15 +123,18 @@ class Term:
             throttle = Throttle(self.shell, self.links, lambda: rate_limits.value)
         guard = guard or Guard()
         self.streams = Streams(self.shell, self.links, self.epoch, guard, throttle)
-        self.jobs = JobHost(flags, self.streams.schedulers, guard, notifications=notifications)
         self._recorder = history.record(core.cluster, clock) if history is not None else None
+        reader = HistoryReader(self._recorder)
+        self.jobs = JobHost(
+            flags, self.streams.schedulers, guard, notifications=notifications, history=reader
+        )
         self.operator = OperatorService(
             self.shell,
             LogRelay(channels),
             UsageRelay(channels),
             mesos_compat.as_texts(flags),
             TermInfo(started_wall_s, now.wall_s, self.epoch),
-            HistoryReader(self._recorder),
+            reader,
         )
         self.operator.queue.list_jobs = self.jobs.queue
         self.position_file = PositionFile(flags.work_dir)

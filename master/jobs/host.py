@@ -13,6 +13,7 @@ import random
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 
 from master.api.stream_handler import StreamHandler
@@ -20,7 +21,8 @@ from master.core import service_addresses
 from master.core.state.registry import JOBS
 from master.core.tasks.kills import grace_limits
 from master.flags import MasterFlags
-from master.jobs import credentials, rewind, signals
+from master.history.reader import HistoryReader
+from master.jobs import credentials, names, rewind, signals
 from master.jobs.child import Child
 from master.jobs.requests import Requests
 from master.jobs.size_bounds import size_bounds
@@ -98,6 +100,7 @@ class JobHost:
         guard: Guard,
         spawn: Callable[[], Child] = Child,
         notifications: str = "",
+        history: HistoryReader | None = None,
     ) -> None:
         self.enabled = flags.jobs == "on"
         self.is_up = False
@@ -106,6 +109,7 @@ class JobHost:
         self._guard = guard
         self._spawn = spawn
         self._notifications = notifications
+        self._history = history or HistoryReader()
         self._shell = handler.shell
         self._cluster = handler.shell.core.cluster
         self._registry = self._cluster.registry
@@ -163,6 +167,13 @@ class JobHost:
         if request == _PROBE:
             await self._confirm_lease()
             return json_response({"number": caller.login.scope})
+        if names.covers_tasks(caller, request):
+            await self._confirm_lease()
+            ask = partial(self._ask_scheduler, caller, request) if self.enabled else None
+            return await names.answer(self._cluster, self._history, caller, request, ask)
+        return await self._ask_scheduler(caller, request)
+
+    async def _ask_scheduler(self, caller: Caller, request: Request) -> Response:
         if not self.enabled:
             raise Conflict("jobs are disabled on this master (--jobs off)")
         if not self.is_started:
