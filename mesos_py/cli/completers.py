@@ -5,6 +5,7 @@ Completion must be fast and quiet, so any error or timeout produces no candidate
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from mesos_py.cli.options import MASTER_VARIABLE, open_master
+from mesos_py.errors import MesosPyError
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -45,6 +47,7 @@ def _frameworks(client: OperatorClient) -> Iterable[Word]:
 
 def _tasks(client: OperatorClient, *, ended: bool) -> Iterable[Word]:
     from mesos_py.cli.rows import task_number
+    from mesos_py.cli.work import request
     from mesos_py.model.task_states import is_terminal, short_name
 
     for each in client.tasks():
@@ -52,6 +55,10 @@ def _tasks(client: OperatorClient, *, ended: bool) -> Iterable[Word]:
             yield each.task_id.value, f"{each.name}, {short_name(each.state)}"
             if number := task_number(each):
                 yield number, each.name
+    # Without jobs, the tasks are still worth completing.
+    with contextlib.suppress(MesosPyError):
+        for job in request(client, "GET", "/jobs", {})["jobs"]:
+            yield job["name"], f"{job['type']}, {job['state']}"
 
 
 def _agents(client: OperatorClient) -> Iterable[Word]:

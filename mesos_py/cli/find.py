@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,7 @@ from mesos_py.cli.names import Named, resolve
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.history_records import MAX_PAGE, launch_key
 from mesos_py.model.task_states import is_terminal, short_name
+from mesos_py.model.work_names import latest_group
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
@@ -120,18 +122,12 @@ def task_or_ended(client: OperatorClient, text: str, framework_text: str | None)
 
 
 def _without_earlier_runs(name: str, tasks: Iterable[Task]) -> list[Task]:
-    """Sort tasks newest first, and drop earlier runs of the task called `name`.
-
-    An earlier run is a task of that name that ended before the newest such task was launched.
-    """
-    ordered = sorted(tasks, key=lambda each: launch_key(each)[-1], reverse=True)
-    last_s = next((each.launched_time for each in ordered if each.name == name), 0.0)
-
-    def is_earlier(each: Task) -> bool:
-        ended = each.ended_time > 0 and max(each.launched_time, each.ended_time) < last_s
-        return ended and each.name == name != each.task_id.value
-
-    return [each for each in ordered if not is_earlier(each)]
+    """Drop the tasks called `name` that do not overlap the latest such task."""
+    ordered = sorted(tasks, key=lambda each: each.launched_time)
+    named = [each for each in ordered if each.name == name != each.task_id.value]
+    others = [each for each in ordered if not each.name == name != each.task_id.value]
+    group = latest_group(named, lambda e: e.launched_time, lambda e: e.ended_time or math.inf)
+    return [*group, *others]
 
 
 def _task_name(each: Task) -> Named:

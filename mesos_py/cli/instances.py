@@ -1,22 +1,19 @@
-"""Select the one task that a command-line argument names. The functions raise MesosPyError.
+"""Select the tasks that a command-line argument names. The functions raise MesosPyError.
 
-`work` resolves jobs and submissions, and `find` matches the tasks of any framework. This module
-decides between the two, and chooses among the instances of a job.
+The master resolves the argument to jobs or tasks. This module chooses among a job's instances.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import find, history, work
-from mesos_py.cli.names import MAX_LISTED
-from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
+from mesos_py.cli.names import MAX_LISTED, listed
+from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_states import is_terminal, short_name
-from mesos_py.model.task_units import unit_labels
-from mesos_py.model.work_names import JOB_FRAMEWORK_ID, NUMBER, TASK_ID, Work
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID, Resolution, TaskKey, Work
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
@@ -26,112 +23,96 @@ if TYPE_CHECKING:
 type _Json = dict[str, Any]
 
 ALL_TASKS: Final = {"limit": "200000"}
+_UNKNOWN: Final = "no task has this id, and none of your work has this name or number"
+
+
+def lookup(
+    client: OperatorClient,
+    text: str,
+    framework: str | None = None,
+    *,
+    live: bool,
+    needs_job: bool = False,
+) -> Resolution:
+    """Return the work or the tasks that `text` names. Raises NotFound if there are none.
+
+    `framework` is the value of --framework, within which an ID may be abbreviated. Set `needs_job`
+    if the command has an option that only applies to jobs, such as --index.
+    """
+    if framework is None:
+        kind: Final = "job" if needs_job else "any"
+        found = work.resolve(partial(work.request, client), text, live=live, kind=kind)
+        if not (found.works or found.tasks):
+            reason = "not found" if needs_job else f"{_UNKNOWN}; a part of an id needs --framework"
+            raise work.not_found("job" if needs_job else "task", text, found, reason)
+        return found
+    if needs_job:
+        raise InvalidValue(
+            "--framework", framework, "cannot be used with --index or other options for jobs"
+        )
+    if live:
+        task = find.task(client, text, framework, prefer_live=True)
+    else:
+        task = find.task_or_ended(client, text, framework)
+    return Resolution(tasks=[TaskKey(task.framework_id.value, task.task_id.value)])
 
 
 def task_or_instance(
     client: OperatorClient, text: str, framework: str | None, index: int | None
 ) -> Task:
-    """Return the live task that `text` names.
+    """Return the one live task that `text` names. `index` is the value of --index.
 
-    Raises Conflict if the work is queued, has ended or has several tasks, and NotFound if the work
-    is unknown.
+    Raises Conflict if the work is queued, has ended or has several tasks.
     """
-    found = _select(client, text, framework, index, live=True)
-    if is_terminal(found.state):
-        state = short_name(found.state)
-        raise Conflict(f"task {found.task_id.value!r} has already terminated: {state}")
-    return found
+    found = lookup(client, text, framework, live=True, needs_job=index is not None)
+    return only_live_task(client, found, text, index)
 
 
-def task_to_change(client: OperatorClient, text: str, framework: str | None) -> Task:
-    """Return the task to kill or signal, and refuse a name whose meaning is uncertain."""
-    return _select(client, text, framework, None, live=True, changes=True)
-
-
-def task_to_read(client: OperatorClient, text: str, framework: str | None) -> Task:
-    """Return the task that `text` names, which may have ended."""
-    return _select(client, text, framework, None, live=False)
-
-
-def _select(
-    client: OperatorClient,
-    text: str,
-    framework: str | None,
-    index: int | None,
-    *,
-    live: bool,
-    changes: bool = False,
+def only_live_task(
+    client: OperatorClient, found: Resolution, text: str, index: int | None = None
 ) -> Task:
-    def match() -> Task:
-        if live:
-            return find.task(client, text, framework, prefer_live=True)
-        return find.task_or_ended(client, text, framework)
-
-    if index is None and (framework is not None or not text or TASK_ID.fullmatch(text)):
-        return match()
-    named = named_tasks(client, text) if index is None else []
-    found = work_before(client, text, named, live=live)
-    if found is None:
-        if index is not None:
-            raise NotFound("job", text)
-        return _preferring_own(client, match, named)
-    if index is None and found.match != "number" and not found.hides:
-        # A name that matches just one task needs no index, even if the work has several indices.
-        with contextlib.suppress(NotFound, Conflict):
-            task = match()
-            # An abbreviated task ID goes before the name of another user's submission.
-            is_meant = found.is_guess or belongs(task, found.task_prefix)
-            if is_meant and not (live and is_terminal(task.state)):
-                return task
-    if changes:
-        work.require_certain(found, text)
-    return live_task(client, found, index) if live else _last_task(client, found, text)
+    """Return the one live task of a resolved name. Raises like `task_or_instance`."""
+    if found.works:
+        run = work.only(found.works, text)
+        index = run.selection(index)
+        row = choose(live_status(client, run, index), index, None if run.is_gang else run.number)
+        found = Resolution(tasks=[TaskKey(row["framework_id"], row["task_id"])])
+    task = only_task(client, found, text)
+    if is_terminal(task.state):
+        state = short_name(task.state)
+        raise Conflict(f"task {task.task_id.value!r} has already terminated: {state}")
+    return task
 
 
-def _preferring_own(client: OperatorClient, match: Callable[[], Task], named: list[Task]) -> Task:
+def only_task(client: OperatorClient, found: Resolution, text: str) -> Task:
+    """Load the one task in `found.tasks`, which may have ended. Raises Conflict for several."""
+    if len(found.tasks) == 1:
+        return _load(client, found.tasks[0])
+    choices = [each.task_id for each in found.tasks]
+    for position, key in enumerate(found.tasks[:MAX_LISTED]):
+        state = short_name(_load(client, key).state)
+        choices[position] += f" ({state}, framework {key.framework_id})"
+    raise Conflict(f"task {text!r} has {len(choices)} matches: {listed(choices)}")
+
+
+def _load(client: OperatorClient, key: TaskKey) -> Task:
+    framework_id, task_id = key
+    tasks = known_tasks(client, key)
+    if not tasks:
+        query = TaskQuery(framework_id=framework_id, task_id=task_id)
+        tasks = [each.task for each in history.read(client, query, 1).records]
+    if not tasks:
+        raise NotFound("task", task_id, "is not known to the master yet; try again")
+    # A framework can use an ID again after its task has ended.
+    return max(tasks, key=lambda each: (not is_terminal(each.state), each.launched_time))
+
+
+def known_tasks(client: OperatorClient, key: TaskKey) -> list[Task]:
+    """Return the launches of a task that are in the master's memory."""
     try:
-        return match()
-    except Conflict:
-        if len(own := _own_live(client, named)) != 1:
-            raise
-        return own[0]
-
-
-def named_tasks(client: OperatorClient, text: str) -> list[Task]:
-    """Return the tasks outside jobs whose ID, name or attached run is exactly `text`."""
-    return [
-        each
-        for each in client.tasks(search=text)
-        if text in (each.task_id.value, each.name, unit_labels(each.labels).need)
-        and not belongs(each, "")
-    ]
-
-
-def work_before(client: OperatorClient, text: str, named: list[Task], *, live: bool) -> Work | None:
-    """Return the job or submission that `text` names, unless the `named` tasks take precedence."""
-    if not NUMBER.fullmatch(text) and any(each.task_id.value == text for each in named):
-        return None
-    try:
-        found = work.resolve_if_available(client, text, live=live)
-    except InvalidValue, Unavailable:
-        if not named:
-            raise
-        return None
-    if found is None:
-        return None
-    if not (running := [each for each in named if not is_terminal(each.state)]):
-        is_later = found.is_own and all(e.launched_time < found.submit_time for e in named)
-        return found if not named or is_later or (live and found.is_active) else None
-    if found.match == "job" or not (found.is_own and found.is_active) or _own_live(client, named):
-        return None
-    other = running[0]
-    return found._replace(hides=f"--framework {other.framework_id.value}")
-
-
-def _own_live(client: OperatorClient, tasks: list[Task]) -> list[Task]:
-    users = {each.id.value: each.user for each in find.frameworks_of(client.frameworks())}
-    live, user = (each for each in tasks if not is_terminal(each.state)), work.own_user()
-    return [each for each in live if (each.user or users.get(each.framework_id.value)) == user]
+        return client.tasks(key.framework_id, key.task_id)
+    except NotFound:
+        return []
 
 
 def belongs(task: Task, prefix: str) -> bool:
@@ -141,29 +122,15 @@ def belongs(task: Task, prefix: str) -> bool:
     return is_job and task.task_id.value.startswith(prefix)
 
 
-def _last_task(client: OperatorClient, found: Work, text: str) -> Task:
-    prefix = found.task_prefix + ("" if found.only is None else f"{found.only}.")
-    tasks = client.tasks(search=prefix)
-    tasks += (e.task for e in history.read(client, TaskQuery(search=prefix), MAX_LISTED).records)
-    if not (tasks := [each for each in tasks if belongs(each, prefix)]):
-        why = "has not started" if found.is_active else "has no known task"
-        raise Conflict(f"{text!r} {why}; see `mesos-py job status {found.number or found.job}`")
-    last = max(tasks, key=lambda each: (not is_terminal(each.state), each.launched_time))
-    if found.only is None and found.instances > 1:
-        how = f"by its ID, such as {last.task_id.value}"
-        if found.number is not None and not found.is_gang:
-            how = f"from {found.number}_0 to {found.number}_{found.instances - 1}"
-        raise Conflict(f"{text!r} has {found.instances} tasks; choose one {how}")
-    return last
+def live_status(client: OperatorClient, found: Work, index: int | None) -> _Json:
+    """Return the status of the work's job, with only the work's tasks.
 
-
-def live_task(client: OperatorClient, found: Work, index: int | None) -> Task:
-    """Return the live task of a job or submission. `index` is the value of --index."""
-    index = found.selection(index)
+    Raises Conflict if a submission, or its index `index`, is still queued or has ended.
+    """
     see = f"see `mesos-py job status {found.number}`"
     if found.job is None or not found.is_active:
         raise Conflict(f"submission {found.number} has ended; {see}")
-    job = work.request(client, "GET", f"/jobs/{found.job}", ALL_TASKS)
+    job: _Json = work.request(client, "GET", f"/jobs/{found.job}", ALL_TASKS)
     job["tasks"] = [e for e in job["tasks"] if e["task_id"].startswith(found.task_prefix)]
     if found.number is not None and not any(index in (None, e["index"]) for e in job["tasks"]):
         query = {"number": str(found.number), "from": str(found.number + (index or 0))}
@@ -174,10 +141,7 @@ def live_task(client: OperatorClient, found: Work, index: int | None) -> Task:
                 raise Conflict(f"submission {name} has ended; {see}")
             cancel = f"cancel it with `mesos-py job cancel {name}`"
             raise Conflict(f"submission {name} is still queued; {see}, or {cancel}")
-    row = choose(job, index, None if found.is_gang else found.number)
-    if not (tasks := client.tasks(row["framework_id"], row["task_id"])):
-        raise NotFound("task", row["task_id"], "is not known to the master yet; try again")
-    return tasks[0]
+    return job
 
 
 def choose(job: _Json, index: int | None, number: int | None = None) -> _Json:
@@ -214,8 +178,9 @@ def _preference(row: _Json) -> tuple[object, ...]:
 
 
 def _listed(rows: list[_Json]) -> str:
-    listed = ", ".join(
-        f"{each['index']} ({each['state']} on {agent_name(each['host'])}, task {each['task_id']})"
-        for each in rows[:MAX_LISTED]
+    return listed(
+        [
+            f"{e['index']} ({e['state']} on {agent_name(e['host'])}, task {e['task_id']})"
+            for e in rows
+        ]
     )
-    return f"{listed} and {len(rows) - MAX_LISTED} more" if len(rows) > MAX_LISTED else listed

@@ -48,14 +48,19 @@ def resolve[T](kind: str, text: str, things: Sequence[T], named: Callable[[T], N
 
 
 def _ambiguous(kind: str, text: str, found: list[Named]) -> Conflict:
-    listed = [f"{each.id}{f' ({each.detail})' if each.detail else ''}" for each in found]
-    more = f" and {len(listed) - MAX_LISTED} more" if len(listed) > MAX_LISTED else ""
+    texts = [f"{each.id}{f' ({each.detail})' if each.detail else ''}" for each in found]
     return Conflict(
-        f"{kind} {text!r} has {len(found)} matches: {', '.join(listed[:MAX_LISTED])}{more}",
+        f"{kind} {text!r} has {len(found)} matches: {listed(texts)}",
         kind=kind,
         name=text,
         ids=[each.id for each in found],
     )
+
+
+def listed(texts: Sequence[str]) -> str:
+    """Join the first few choices for a message, and count the rest."""
+    more = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
+    return ", ".join(texts[:MAX_LISTED]) + more
 
 
 def tail(full_id: str) -> str:

@@ -8,10 +8,10 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
     "Commands, services and batch jobs": {
         "run": "Run a command on the cluster and stream its output.",
         "job": "Manage services, batch jobs and schedules.",
-        "logs": "Print the output of a task.",
+        "logs": "Print the output of a run, job or task.",
         "cp": "Copy a file or folder from the sandbox of a task.",
         "exec": "Run a command in the container of a task.",
-        "signal": "Send a signal to the program of a task.",
+        "signal": "Send a signal to the programs of a run, job or task.",
         "kill": "Kill a task.",
         "teardown": "Remove a framework and kill all its tasks.",
     },

@@ -1,17 +1,19 @@
-"""Ask the job scheduler which work a command-line argument names.
+"""Ask the master what a command-line argument names.
 
-The rules are in "Naming work" of docs/reference/jobs/submissions.md. `instances` selects a task of
-the work. The functions raise MesosPyError.
+The rules are in "Naming work" of docs/reference/jobs/submissions.md. `instances` selects the tasks
+of the work. The functions raise MesosPyError.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mesos_py.errors import Conflict, Forbidden
-from mesos_py.model.work_names import RESOLVE_PATH, Work
+import click
+
+from mesos_py.cli.names import listed
+from mesos_py.errors import Conflict, NotFound
+from mesos_py.model.work_names import RESOLVE_PATH, Kind, Resolution, Work
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -20,22 +22,47 @@ if TYPE_CHECKING:
 type Request = Callable[[str, str, Mapping[str, str]], Any]
 
 
-def resolve(send: Request, text: str, *, live: bool = False, kind: str = "any") -> Work | None:
-    """Return the work that `text` names, or None.
+def resolve(send: Request, text: str, *, live: bool = False, kind: Kind = "any") -> Resolution:
+    """Return all that `text` names, and say on stderr if the name has further submissions.
 
-    With `live`, prefer a submission that has not ended. `kind="submission"` ignores other jobs.
+    With `live`, a name means only the runs that have not ended, if there are any.
     """
+    if not text:
+        return Resolution()
     query = {"name": text, "user": own_user(), "prefer": "active" if live else "latest"}
-    found = send("GET", RESOLVE_PATH, query | {"kind": kind})["work"]
-    return None if found is None else Work._make(found[key] for key in Work._fields)
+    found = Resolution.from_json(send("GET", RESOLVE_PATH, query | {"kind": kind}))
+    if found.left_out:
+        latest, count = found.works[-1], found.left_out
+        meant = f"the job {latest.job}" if latest.match == "job" else _numbers(found.works)
+        which = "other" if latest.match == "job" else "earlier"
+        click.echo(
+            f"mesos-py: note: {text!r} means {meant}, and leaves out {count} {which} "
+            f"submission{'s' * (count > 1)} of that name; see `mesos-py job submissions`",
+            err=True,
+        )
+    return found
 
 
-def resolve_if_available(client: OperatorClient, text: str, *, live: bool) -> Work | None:
-    """Resolve `text`, or return None if the master offers the caller no jobs API."""
-    try:
-        return resolve(partial(request, client), text, live=live)
-    except Conflict, Forbidden:
-        return None
+def only(works: Sequence[Work], text: str) -> Work:
+    """Return the one run that a command needs. Raises Conflict if `text` names several."""
+    if len(works) > 1:
+        raise Conflict(f"{text!r} names {_numbers(works)}; choose one by its number")
+    return works[0]
+
+
+def _numbers(works: Sequence[Work]) -> str:
+    noun = "submission" if len(works) == 1 else f"{len(works)} overlapping submissions:"
+    return f"{noun} {listed([str(each.number) for each in works])}"
+
+
+def not_found(kind: str, text: str, found: Resolution, reason: str) -> NotFound:
+    """Return the error for a name that means nothing, with `reason` unless others use the name."""
+    if found.namesakes:
+        reason = (
+            "you have no work of this name; for another user's, give its number, a task ID or "
+            + " or ".join(found.namesakes)
+        )
+    return NotFound(kind, text, reason)
 
 
 def request(client: OperatorClient, method: str, path: str, query: Mapping[str, str]) -> Any:
@@ -43,20 +70,6 @@ def request(client: OperatorClient, method: str, path: str, query: Mapping[str, 
     from mesos_py.model.job_requests import content_of, make_request
 
     return content_of(client.call_jobs(make_request(method, path, query)))
-
-
-def require_certain(work: Work, text: str) -> None:
-    """Raise Conflict unless `text` names the work clearly enough to change the work."""
-    if work.is_guess:
-        raise Conflict(
-            f"you have no submission named {text!r}; "
-            f"to select another user's, use its number, {work.number}"
-        )
-    if work.hides:
-        raise Conflict(
-            f"{text!r} names your submission {work.number} and another user's work; "
-            f"use {work.number} or {work.hides}"
-        )
 
 
 def own_user() -> str:

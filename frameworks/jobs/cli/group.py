@@ -3,29 +3,31 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from frameworks.jobs.cli import channels, display, executing, live_usage, waiting
-from frameworks.jobs.cli.connection import complete_name, connect
+from frameworks.jobs.cli import channels, display, live_usage, waiting
+from frameworks.jobs.cli.connection import complete_name
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import commands as submission_commands
 from frameworks.jobs.cli.submissions import controls, tables, targets
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.commands.tasks.exec import command as exec_command
+from mesos_py.cli.commands.tasks.logs import command as logs_command
+from mesos_py.cli.commands.tasks.signal import index_option, signal_work
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
-from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
+from mesos_py.cli.options import DURATION, with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.help_sections import SectionedGroup
-from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
+from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
     from frameworks.jobs.cli import job_file
-    from frameworks.jobs.client import JobClient
-    from mesos_py.model.work_names import Work
+    from mesos_py.operator import OperatorClient
 
 name_argument: Final = click.argument("name", shell_complete=complete_name)
 optional_name_argument: Final = click.argument("name", required=False, shell_complete=complete_name)
@@ -59,14 +61,16 @@ def command() -> None:
       mesos-py job status web
       mesos-py job logs -f web
 
-    NAME and NUMBER accept a number, NUMBER_INDEX, a name or a task ID.
+    NAME and NUMBER accept a number, NUMBER_INDEX, a name, NAME@OWNER or a task ID.
     With --wait, the exit code is 1 if the update or run fails, is rolled back or is superseded.
     See docs/reference/job-file.md for the job file.
     """
 
 
-for _each in (executing.command, channels.command, *submission_commands.ALL, *controls.ALL):
+for _each in (channels.command, *submission_commands.ALL, *controls.ALL):
     command.add_command(_each)
+command.add_command(exec_command, "exec")
+command.add_command(logs_command, "logs")
 
 
 @command.command()
@@ -231,10 +235,10 @@ def status(session: Session, name: str | None, limit: int | None) -> int:
             raise click.UsageError(f"{'--wait' if session.wait else '--limit'} requires NAME")
         _show_jobs(session)
         return code
-    found = targets.resolve(client, name)
-    if found.match != "job" and found.number is not None:
-        return submission_commands.show_status(session, targets.target_of(client, found), limit)
-    name = found.job or name
+    works = targets.resolve(client, name)
+    if works[0].match != "job" and works[0].number is not None:
+        return submission_commands.show_status(session, targets.load(client, works), limit)
+    name = works[0].job or name
     query = {} if limit is None else {"limit": str(limit)}
     job = client.request("GET", job_path(name), query)
     if session.wait:
@@ -248,64 +252,6 @@ def status(session: Session, name: str | None, limit: int | None) -> int:
     if limit is None and len(job["tasks"]) < job["task_count"]:
         display.say(f"listed {len(job['tasks'])} of {job['task_count']} tasks; raise --limit")
     return code
-
-
-@command.command()
-@name_argument
-@click.option("-i", "--index", type=click.IntRange(0), metavar="N", help="Only this instance.")
-@click.option(
-    "--run", type=click.IntRange(1), metavar="N", help="Run of a batch job.  [default: the latest]"
-)
-@click.option("-a", "--all", "earlier", is_flag=True, help="Include each instance's earlier tasks.")
-@click.option("-f", "--follow", is_flag=True, help="Stream until the run ends or the job stops.")
-@click.option("--stdout", "from_stdout", is_flag=True, help="Show only stdout.")
-@click.option("--stderr", "from_stderr", is_flag=True, help="Show only stderr, on stdout.")
-@click.option(
-    "--tail", "lines", type=click.IntRange(0), metavar="N", help="Only each stream's last N lines."
-)
-@click.option(
-    "--prefix/--no-prefix",
-    default=None,
-    help="Prefix each line with its instance.  [default: with several instances or tasks]",
-)
-@master_option
-@timeout_option
-def logs(master: str | None, timeout_s: float, **options: Any) -> int:
-    """Print the output of a job's instances.
-
-    \b
-    Examples:
-      mesos-py job logs -f web                # follow all instances
-      mesos-py job logs report --run 12 -i 3  # one instance of an earlier run
-
-    Shows each instance's current or last task, with its stdout on stdout and its stderr on stderr.
-    The output of an ended task is available until its agent removes the sandbox. Exits with code 5
-    if some output is missing.
-    """
-    from frameworks.jobs.cli.logs import JobLogs, Options
-
-    with connect(master, timeout_s) as client:
-        found = targets.resolve(client, options["name"])
-        job, run = _status_and_run(client, found)
-        index = found.selection(options["index"])
-        options |= {"name": job["name"], "index": index, "run": options["run"] or run}
-        # NUMBER_INDEX does not name the members of a gang, which share one index.
-        options["number"] = None if found.is_gang else found.number
-    with (
-        connect(master, timeout_s, polls=True) as poller,
-        open_master(master, timeout_s) as operator,
-    ):
-        return JobLogs(job, poller, operator, Options(master, **options)).show()
-
-
-def _status_and_run(client: JobClient, found: Work) -> tuple[Json, int | None]:
-    """Return the status of the work's job, and the run that the work's name selects, if any."""
-    from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, status_of
-
-    if found.job is None:
-        return status_of(client, targets.target_of(client, found).submission), SUBMITTED_RUN
-    job = client.request("GET", job_path(found.job), {"limit": str(MAX_TASKS)})
-    return job, None if found.match == "job" else int(found.task_prefix.split(".")[-2]) or None
 
 
 @command.command()
@@ -503,35 +449,18 @@ def start(
 @command.command("signal")
 @name_argument
 @click.argument("signal")
-@click.option("-i", "--index", type=click.IntRange(0), metavar="N", help="Only this instance.")
-@master_option
-@timeout_option
-def signal_(master: str | None, timeout_s: float, name: str, signal: str, index: int | None) -> int:
+@index_option
+@with_master
+def signal_(client: OperatorClient, *, name: str, signal: str, index: int | None) -> int:
     """Send SIGNAL, such as HUP or SIGUSR1, to the program of each running instance.
 
     \b
     Examples:
       mesos-py job signal web HUP
 
-    Exits with code 5 if only some of the instances could get the signal.
+    This is `mesos-py signal SIGNAL NAME`, with the arguments in the other order.
     """
-    from mesos_py.cli.commands.tasks.signal import send
-    from mesos_py.model.stopping import signal_name
-
-    chosen = signal_name("SIGNAL", signal)
-    with connect(master, timeout_s) as client:
-        found = targets.resolve(client, name, live=True, changes=True)
-        index, tasks = found.selection(index), []
-        if found.is_active:
-            job, run = _status_and_run(client, found)
-            tasks = [each for each in job["tasks"] if run in (None, each["run"])]
-        if found.match == "task":
-            tasks = [each for each in tasks if each["task_id"] == name]
-    if not (wanted := [each for each in tasks if index in (None, each["index"])]):
-        which = "" if index is None else f" with index {index}"
-        raise Conflict(f"job {name!r} has no running instance{which}")
-    with open_master(master, timeout_s) as operator:
-        return send(operator, chosen, ((each["framework_id"], each["task_id"]) for each in wanted))
+    return signal_work(client, signal, [name], index)
 
 
 @command.command()

@@ -1,4 +1,4 @@
-"""The search for the current and ended tasks whose output `job logs` shows."""
+"""The search for the current and ended tasks whose output `logs` shows."""
 
 from __future__ import annotations
 

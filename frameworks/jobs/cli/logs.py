@@ -1,37 +1,34 @@
-"""The `mesos-py job logs` command."""
+"""Select and follow the tasks of a job, for `mesos-py logs`."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import replace
 from itertools import groupby
 from operator import attrgetter
 from tempfile import SpooledTemporaryFile
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.cli import display, waiting
-from frameworks.jobs.cli.log_tasks import MAX_TASKS, SUBMITTED_RUN, LogTask, TaskFinder, current
-from frameworks.jobs.protocol import Json
-from mesos_py.base.exit_codes import Exit
-from mesos_py.cli.commands.tasks.logs import parts_before, range_of_last_lines
-from mesos_py.errors import (
-    InvalidValue,
-    MasterUnreachable,
-    MesosPyError,
-    NotFound,
-    NotLeader,
-    Unavailable,
+from frameworks.jobs.cli.connection import connect
+from frameworks.jobs.cli.log_tasks import (
+    MAX_TASKS,
+    SUBMITTED_RUN,
+    LogTask,
+    TaskFinder,
+    current,
+    status_of,
 )
-from mesos_py.model.task_output import describe_gap
-from mesos_py.output.copies import Gap
+from frameworks.jobs.protocol import Json, job_path
+from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.logs.printer import Log, Options, Printer, say
+from mesos_py.errors import InvalidValue, NotFound, NotLeader, Unavailable
+from mesos_py.model.work_names import TaskKey, Work
 from mesos_py.output.multiplexer import Multiplexer
 from mesos_py.output.relay import Relay
-from mesos_py.output.sink import Prefixed, write_all
 from mesos_py.security.defaults import default_master
-from mesos_py.v1.types_pb2 import FrameworkID, Task, TaskID
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import JobClient
@@ -41,54 +38,50 @@ MIN_BULK: Final = 20
 _BULK_LOGS: Final = 400
 _SPOOL_BYTES: Final = 256 * 1024
 
-type _Sink = Callable[[bytes], object]
+
+def show(operator: OperatorClient, work: Work, options: Options) -> Exit:
+    """Print the output of a job or submission, and return the exit code. Raises MesosPyError."""
+    with connect(options.master, options.timeout_s) as client:
+        job, run = _status_and_run(client, work)
+    options = replace(options, index=work.selection(options.index), run=options.run or run)
+    # NUMBER_INDEX does not name the members of a gang, which share one index.
+    number = None if work.is_gang else work.number
+    with connect(options.master, options.timeout_s, polls=True) as poller:
+        return JobLogs(job, poller, operator, options, number).show()
 
 
-@dataclass(frozen=True)
-class Options:
-    """The options of `job logs`."""
-
-    master: str | None
-    name: str
-    index: int | None
-    run: int | None
-    earlier: bool
-    follow: bool
-    from_stderr: bool
-    lines: int | None
-    prefix: bool | None
-    from_stdout: bool = False
-    # The number of the submission, for NUMBER_INDEX prefixes.
-    number: int | None = None
-
-
-class _Log(NamedTuple):
-    """The stdout or stderr of a task, and the function that prints the stream."""
-
-    task: LogTask
-    file: str
-    sink: _Sink
+def _status_and_run(client: JobClient, work: Work) -> tuple[Json, int | None]:
+    """Return the status of the work's job, and the run that the work's name selects, if any."""
+    if work.job is None:
+        assert work.number is not None
+        return status_of(client, client.submission(work.number, records=False)), SUBMITTED_RUN
+    job = client.request("GET", job_path(work.job), {"limit": str(MAX_TASKS)})
+    return job, None if work.match == "job" else int(work.task_prefix.split(".")[-2]) or None
 
 
 class JobLogs:
     """A printer of the output of a service, or of one run of a batch job."""
 
     def __init__(
-        self, job: Json, client: JobClient, operator: OperatorClient, options: Options
+        self,
+        job: Json,
+        client: JobClient,
+        operator: OperatorClient,
+        options: Options,
+        number: int | None = None,
     ) -> None:
-        """Choose the run to show, given the job's status in `job`. Raises MesosPyError."""
+        """Choose the run to show, given the job's status in `job`. Raises MesosPyError.
+
+        `number` is the number of the submission, for NUMBER_INDEX prefixes.
+        """
         self._client, self._operator, self._options = client, operator, options
-        self._sinks: dict[str, _Sink] = {"stdout": _write, "stderr": _write_error}
-        if options.from_stdout != options.from_stderr:
-            self._sinks = {"stderr" if options.from_stderr else "stdout": _write}
-        self._reported: set[str] = set()
-        self._job = job
+        self._printer = Printer(options)
+        self._job, self._number = job, number
         self._run = _choose_run(job, options.run)
         self._finder = TaskFinder(operator, f"{job['task_prefix']}{self._run}.", options.index)
         self._tasks: dict[str, LogTask] = {}
         self._live: set[str] = set()
         self._prefix = False
-        self._code = Exit.OK
         self._outages: set[str] = set()
 
     def show(self) -> Exit:
@@ -105,25 +98,29 @@ class JobLogs:
         follows = options.follow and self._is_active()
         started = [each for each in tasks if each.state != "starting"]
         if not started and not follows:
-            reason = f"no task is known to have started; see `mesos-py job status {options.name}`"
-            raise NotFound("job", options.name, "; ".join([reason, *self._finder.gaps[:1]]))
+            reason = f"no task is known to have started; see `mesos-py job status {job['name']}`"
+            raise NotFound("job", job["name"], "; ".join([reason, *self._finder.gaps[:1]]))
         several = len(tasks) > 1 or (instances > 1 and options.index is None)
         self._prefix = several if options.prefix is None else options.prefix
+        self._printer.is_strict = len(started) == 1 and not follows
         self._copy_all([each for each in started if each.state == "ended" or not follows])
         if self._run and not options.earlier and self._is_active():
             self._explain_endings(started)
         if follows:
             for each in job["waits"][:1] if not tasks else ():
-                display.say(f"waiting: {display.wait_reason(each)}")
+                say(f"waiting: {display.wait_reason(each)}")
             live = self._logs([each for each in started if each.state != "ended"])
-            offsets = {(log.task.task_id, log.file): self._range(log)[0] for log in live}
+            offsets = {
+                (log.task.task_id, log.file): self._printer.range_of(self._operator, log)[0]
+                for log in live
+            }
             asyncio.run(self._follow(offsets))
         self._check_coverage()
         if (run := self._stored_run()) and run["state"] in ("failed", "stopped"):
-            display.say(display.with_message(f"note: run {self._run} {run['state']}", run))
-            if run["failed"] and "stderr" not in self._sinks:
-                display.say("note: --stderr shows the error output")
-        return self._code
+            say(display.with_message(f"note: run {self._run} {run['state']}", run))
+            if run["failed"] and "stderr" not in self._printer.sinks:
+                say("note: --stderr shows the error output")
+        return self._printer.code
 
     def agent_of(self, task_id: str) -> str:
         return self._tasks[task_id].agent_id
@@ -144,7 +141,7 @@ class JobLogs:
         waits = (each for each in self._job["waits"] if "is unreachable" in each["reason"])
         reasons = {each["reason"] for each in waits if (each["run"] or 0) == self._run}
         for reason in sorted(reasons - self._outages):
-            display.say(f"note: {reason}")
+            say(f"note: {reason}")
         self._outages = reasons
 
     def _stored_run(self) -> Json | None:
@@ -164,81 +161,46 @@ class JobLogs:
                 missing = f"the task history lacks {display.counted(count, 'instance')}"
                 gaps = [missing, *self._finder.gaps]
         for text in gaps:
-            self._report(text)
-
-    def _report(self, text: str) -> None:
-        self._code = Exit.INCOMPLETE
-        # Report each message once, because stdout and stderr usually fail for the same reason.
-        if text not in self._reported:
-            self._reported.add(text)
-            display.say(f"incomplete: {text}")
+            self._printer.report(text)
 
     def _title(self, task: LogTask) -> str:
         attempt = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")
-        if self._options.number is None or self._run != SUBMITTED_RUN:
+        if self._number is None or self._run != SUBMITTED_RUN:
             return attempt
         # With --all, the end of the task ID tells the attempts of one index apart.
-        return f"{self._options.number}_{attempt if self._options.earlier else task.instance}"
+        return f"{self._number}_{attempt if self._options.earlier else task.instance}"
 
     def _explain_endings(self, tasks: list[LogTask]) -> None:
         """Say why tasks were killed or lost, which their own output does not show."""
         ended = {each["task_id"]: each for each in self._job["ended"]}
         for task in tasks:
             if (row := ended.get(task.task_id)) and row["state"] in ("killed", "lost"):
-                display.say(display.with_message(f"note: {self._title(task)} {row['state']}", row))
+                say(display.with_message(f"note: {self._title(task)} {row['state']}", row))
 
-    def _logs(self, tasks: list[LogTask]) -> list[_Log]:
-        return [_Log(task, file, sink) for task in tasks for file, sink in self._sinks.items()]
-
-    def _range(self, log: _Log) -> tuple[int, int | None]:
-        task = log.task
-        if (lines := self._options.lines) is not None:
-            framework_id = FrameworkID(value=task.framework_id)
-            ids = Task(task_id=TaskID(value=task.task_id), framework_id=framework_id)
-            # Ignore errors here, because reading the output afterwards reports them.
-            with contextlib.suppress(NotFound, Unavailable):
-                return range_of_last_lines(self._operator, ids, log.file, lines)
-        return 0, None
-
-    @contextlib.contextmanager
-    def _writer(self, task: LogTask, sink: _Sink) -> Iterator[Callable[[bytes | Gap], None]]:
-        """Yield a function that prints a task's output.
-
-        If the `with` block fails to read the output, report the error and continue. An unreachable
-        master still raises MasterUnreachable.
-        """
-        lines = Prefixed(f"{self._title(task)} | ".encode())
-
-        def write(data: bytes | Gap) -> None:
-            if isinstance(data, Gap):
-                self._report(f"{task.task_id}: {data.reason}")
-            else:
-                sink(lines.lines(data) if self._prefix else data)
-
-        try:
-            yield write
-        except MasterUnreachable:
-            raise
-        except MesosPyError as error:
-            write(Gap(error.message))
-        sink(lines.end())
+    def _logs(self, tasks: list[LogTask]) -> list[Log]:
+        logs = []
+        for task in tasks:
+            title = self._title(task) if self._prefix else None
+            logs += self._printer.logs_of(TaskKey(task.framework_id, task.task_id), title)
+        return logs
 
     def _copy_all(self, tasks: list[LogTask]) -> None:
         """Print the tasks' output in order.
 
         Ended tasks are read in bulk, to save history lookups.
         """
+        is_whole = self._options.lines is None and self._options.size is None
         for (_, state), group in groupby(tasks, attrgetter("framework_id", "state")):
             alike = list(group)
-            if state == "ended" and len(alike) >= MIN_BULK and self._options.lines is None:
+            if state == "ended" and len(alike) >= MIN_BULK and is_whole:
                 asyncio.run(self._copy_ended(self._logs(alike)))
             else:
                 for log in self._logs(alike):
-                    self._copy(log)
+                    self._printer.copy(self._operator, log)
 
-    async def _copy_ended(self, logs: list[_Log]) -> None:
+    async def _copy_ended(self, logs: list[Log]) -> None:
         relay = Relay(self._options.master or default_master())
-        reader = Multiplexer(relay, self, display.say)
+        reader = Multiplexer(relay, self, say)
         try:
             for start in range(0, len(logs), _BULK_LOGS):
                 with contextlib.ExitStack() as stack:
@@ -255,22 +217,10 @@ class JobLogs:
             await reader.close()
             await relay.close()
 
-    def _copy(self, log: _Log) -> None:
-        task, file, sink = log
-        with self._writer(task, sink) as write:
-            offset, end = self._range(log)
-            parts = self._operator.read_log(task.framework_id, task.task_id, file, offset=offset)
-            for part in parts_before(end, parts):
-                if part.offset != offset:
-                    write(Gap(describe_gap(offset, part.offset)))
-                offset = part.offset + len(part.data)
-                write(part.data)
-
-    async def _stream(self, reader: Multiplexer, log: _Log, offset: int) -> None:
-        task, file, sink = log
-        with self._writer(task, sink) as write:
-            ids, known = (task.framework_id, task.task_id), task.state == "running"
-            async for data in reader.read(*ids, file, known=known, offset=offset):
+    async def _stream(self, reader: Multiplexer, log: Log, offset: int) -> None:
+        known = self._tasks[log.task.task_id].state == "running"
+        with self._printer.writer(log) as write:
+            async for data in reader.read(*log.task, log.file, known=known, offset=offset):
                 write(data)
 
     def _new_tasks(self) -> Iterator[list[LogTask]]:
@@ -280,7 +230,7 @@ class JobLogs:
         # Do not wait for a leader election, because Ctrl-C takes effect only after the current
         # poll.
         self._operator.election_timeout_s = 0.0
-        for job in waiting.poll(self._client, self._options.name, limit=MAX_TASKS):
+        for job in waiting.poll(self._client, self._job["name"], limit=MAX_TASKS):
             tasks = []
             with contextlib.suppress(Unavailable, NotLeader):
                 tasks = self._find(job) if job else []
@@ -301,7 +251,7 @@ class JobLogs:
                     for log in self._logs(tasks):
                         task = log.task
                         if task.framework_id not in readers:
-                            readers[task.framework_id] = Multiplexer(relay, self, display.say)
+                            readers[task.framework_id] = Multiplexer(relay, self, say)
                         offset = offsets.get((task.task_id, log.file), 0)
                         group.create_task(self._stream(readers[task.framework_id], log, offset))
         except ExceptionGroup as errors:
@@ -323,11 +273,3 @@ def _choose_run(job: Json, run: int | None) -> int:
     if run is not None and run > latest:
         raise NotFound("run", str(run), f"the job's latest run is {latest}")
     return run or latest
-
-
-def _write(data: bytes) -> None:
-    write_all(sys.stdout.buffer, data)
-
-
-def _write_error(data: bytes) -> None:
-    write_all(sys.stderr.buffer, data)

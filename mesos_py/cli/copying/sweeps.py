@@ -1,15 +1,14 @@
-"""Find the task that holds the results of each index of a job, a submission or an attached run."""
+"""Find the task that holds the results of each index of a job or a submission."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from mesos_py.cli import history, instances
+from mesos_py.cli import history, instances, work
 from mesos_py.errors import Conflict
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, is_terminal
-from mesos_py.model.work_names import TASK_ID
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID, TASK_ID, Work, run_prefix
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
@@ -17,8 +16,6 @@ if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import Task
 
 _MAX_TASKS: Final = 200_000
-# The ID of a task of an attached run. The groups are the run and the index.
-_ATTACHED: Final = re.compile(r"(.+-[0-9a-f]{6})-([0-9]{1,4})(?:-r[0-9]+)?")
 
 
 class Sweep(NamedTuple):
@@ -29,46 +26,52 @@ class Sweep(NamedTuple):
     is_gang: bool = False
 
 
-def find(client: OperatorClient, text: str) -> Sweep | Task:
+def find(client: OperatorClient, text: str, framework: str | None) -> Sweep | Task:
     """Return the sweep that `text` names, or else its one task. Raises MesosPyError."""
-    work = instances.work_before(client, text, instances.named_tasks(client, text), live=False)
-    if work and work.only is None and work.instances > 1:
-        prefix = work.task_prefix
-        if not (
-            tasks := latest(e for e in _search(client, prefix) if instances.belongs(e, prefix))
-        ):
-            raise Conflict(f"{text!r} has no known task; see `mesos-py job status {text}`")
-        return Sweep(tasks, work.instances, work.is_gang)
-    # Only their tasks tell of attached runs, deleted jobs and the earlier runs of a job.
-    found = [] if work else _search(client, text)
-    is_task = any(text in (e.task_id.value, e.name) and not instances.belongs(e, "") for e in found)
-    tasks = latest(each for each in found if text.removesuffix(".") in _names(each))
-    if len(tasks) > 1 and not is_task:
-        return Sweep(tasks, max(tasks) + 1)
-    return instances.task_to_read(client, text, None)
+    found = instances.lookup(client, text, framework, live=False)
+    if found.works:
+        return _of_work(client, work.only(found.works, text), text)
+    # A deleted job and an earlier run of a job resolve to tasks, whose IDs tell the run.
+    framework_id, task_id = found.tasks[-1]
+    prefix = run_prefix(task_id) if JOB_FRAMEWORK_ID.fullmatch(framework_id) else None
+    if prefix and framework is None and text != task_id:
+        of_run = _search(client, prefix)
+        # NAME.INDEX is the name of one task only.
+        is_one = len({each.name for each in of_run}) > 1 and text.rstrip(".") + "." != prefix
+        if not is_one and len(tasks := latest(of_run)) > 1:
+            return Sweep(tasks, max(tasks) + 1)
+    return instances.only_task(client, found, text)
 
 
-def _search(client: OperatorClient, text: str) -> list[Task]:
-    ended = history.read(client, TaskQuery(search=text), _MAX_TASKS).records
-    return client.tasks(search=text) + [each.task for each in ended]
+def too_many(sweep: Sweep, text: str) -> Conflict:
+    """Return the error for a command that writes a file of one task to stdout."""
+    example = sweep.tasks[min(sweep.tasks)].task_id.value
+    how = f"by NUMBER_INDEX or by its ID, such as {example}"
+    return Conflict(f"{text!r} has {sweep.size} tasks; choose one {how}")
 
 
-def _names(task: Task) -> set[str]:
-    """Return the names of a task's whole run: the start of its ID, and the job's or run's name."""
-    if match := TASK_ID.fullmatch(task.task_id.value):
-        return {match[1] + match[2], task.name} if instances.belongs(task, "") else set()
-    match = _ATTACHED.fullmatch(task.task_id.value)
-    return {match[1], task.name.rpartition(".")[0]} if match else set()
+def _of_work(client: OperatorClient, run: Work, text: str) -> Sweep | Task:
+    prefix = run.task_prefix + ("" if run.only is None else f"{run.only}.")
+    if not (tasks := latest(_search(client, prefix))):
+        why = "has not started" if run.is_active else "has no known task"
+        raise Conflict(f"{text!r} {why}; see `mesos-py job status {run.number or run.job}`")
+    if run.only is None and run.instances > 1:
+        return Sweep(tasks, run.instances, run.is_gang)
+    return tasks[min(tasks)]
+
+
+def _search(client: OperatorClient, prefix: str) -> list[Task]:
+    ended = history.read(client, TaskQuery(search=prefix), _MAX_TASKS).records
+    tasks = client.tasks(search=prefix) + [each.task for each in ended]
+    return [each for each in tasks if instances.belongs(each, prefix)]
 
 
 def latest(tasks: Iterable[Task]) -> dict[int, Task]:
     """Choose one task for each index of the run that began last."""
-    runs: dict[tuple[str, ...], dict[int, Task]] = {}
+    runs: dict[tuple[str, str], dict[int, Task]] = {}
     for task in sorted(tasks, key=lambda each: (each.launched_time, is_terminal(each.state))):
-        if match := TASK_ID.fullmatch(task.task_id.value) or _ATTACHED.fullmatch(
-            task.task_id.value
-        ):
-            run, index = runs.setdefault(match.groups()[:-1], {}), int(match.groups()[-1])
+        if match := TASK_ID.fullmatch(task.task_id.value):
+            run, index = runs.setdefault((match[1], match[2]), {}), int(match[3])
             # If a lost task returns and succeeds, its replacement is killed.
             if task.state != TASK_KILLED or run.get(index, task).state != TASK_FINISHED:
                 run[index] = task

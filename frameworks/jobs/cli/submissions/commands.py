@@ -112,7 +112,7 @@ def submissions(
     for key in ("since", "until"):
         if filters[key] is not None:
             filters[key] = moment(f"--{key}", filters[key])
-    found = [targets.find(session.client, each) for each in numbers]
+    found = targets.find_all(session.client, numbers)
     listing = session.client.submissions(
         [each.submission.number for each in found] or None,
         records=bool(numbers) if records is None else records,
@@ -136,15 +136,14 @@ def wait(session: Session, numbers: tuple[str, ...]) -> int:
     \b
     Examples:
       mesos-py job wait 41 42
+      mesos-py job wait grid  # all overlapping runs of this name
 
     Exits with code 1 unless all have succeeded. An outage of the master does not end the wait.
     If you give --timeout, it also sets --wait-timeout.
     """
     if session.wait_timeout_s is None and has_timeout():
         session = session._replace(wait_timeout_s=session.timeout_s)
-    return _finish(
-        session, [targets.find(session.client, each) for each in numbers], {}, waits=True
-    )
+    return _finish(session, targets.find_all(session.client, numbers), {}, waits=True)
 
 
 @click.command()
@@ -223,12 +222,10 @@ def _requeue_unreachable(session: Session, texts: Sequence[str]) -> int:
     return code
 
 
-def show_status(session: Session, target: Target, limit: int | None) -> int:
-    """Run `job status` for a submission."""
-    code = (
-        results.wait(session.client, [target], session.wait_timeout_s) if session.wait else Exit.OK
-    )
-    found = results.read(session.client, [target])
+def show_status(session: Session, named: Sequence[Target], limit: int | None) -> int:
+    """Run `job status` for submissions."""
+    code = results.wait(session.client, named, session.wait_timeout_s) if session.wait else Exit.OK
+    found = results.read(session.client, named)
     for each in found:
         each.counts, count = tables.row_of(each)["counts"], len(each.records)
         del each.records[1000 if limit is None else limit :]
@@ -247,8 +244,7 @@ def _control(
     act: Callable[[int, int | str | None], int],
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    texts, live = dict.fromkeys(numbers), verb == "cancelled"
-    found = [targets.find(session.client, each, live=live, changes=True) for each in texts]
+    found = targets.find_all(session.client, numbers, live=verb == "cancelled", changes=True)
     given = ",".join(indices) if indices else None
     changes = []
     for submission, selection in [(e.submission, e.selection(given)) for e in found]:

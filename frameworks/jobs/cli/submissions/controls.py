@@ -15,11 +15,13 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import TIME_LIMIT, open_master
 from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import start_time
-from mesos_py.cli.work import require_certain
+from mesos_py.cli.work import only
 from mesos_py.config.types import duration_text
 from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.model.work_names import TASK_ID, Work
 
 if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
     from mesos_py.v1.types_pb2 import Task
 
 _numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, metavar="NUMBER...")
@@ -83,20 +85,28 @@ def front(session: Session, numbers: tuple[str, ...]) -> int:
     Nothing is killed. The owner's services, interactive work and higher priorities still go first.
     """
     # The latest move wins, so begin with the submission that is to start last.
-    return _control(session, numbers[::-1], "moved to the front", session.client.move_to_front)
+    act = session.client.move_to_front
+    return _control(session, numbers, "moved to the front", act, last_first=True)
 
 
 def _control(
-    session: Session, numbers: Sequence[str], result: str, act: Callable[[int], int]
+    session: Session,
+    numbers: Sequence[str],
+    result: str,
+    act: Callable[[int], int],
+    *,
+    last_first: bool = False,
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    found = {each: targets.find(session.client, each, live=True, changes=True) for each in numbers}
-    for text, target in found.items():
-        if target.only is not None:
-            reason = f"is one index; name the whole submission, {target.submission.number}"
-            raise InvalidValue("NUMBER", text, reason)
+    found = targets.find_all(session.client, numbers, live=True, changes=True)
+    for submission, index in found:
+        if index is not None:
+            reason = f"is one index; name the whole submission, {submission.number}"
+            raise InvalidValue("NUMBER", f"{submission.number}_{index}", reason)
+    if last_first:
+        found.reverse()
     changes, code = [], Exit.OK
-    for number in (each.submission.number for each in found.values()):
+    for number in (each.submission.number for each in found):
         try:
             changes.append({"number": number, "count": act(number)})
         except Conflict as error:
@@ -127,7 +137,7 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
     Examples:
       mesos-py job extend 41 2h       # a submission
       mesos-py job extend 41_3 2h     # one index of an array
-      mesos-py job extend shell 30m   # a named job, an attached run or a task
+      mesos-py job extend shell 30m   # by name, or a task by its ID
 
     Tasks that start later, including retries, get the original limit.
     """
@@ -136,18 +146,19 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
     from mesos_py.cli import instances
 
     with open_master(session.master, session.timeout_s) as operator:
-        tasks = instances.named_tasks(operator, work) if work else []
-        found = instances.work_before(operator, work, tasks, live=True)
-        if found is not None:
-            require_certain(found, work)
-        if found is not None and found.number is not None and found.match != "job":
-            index = targets.target_of(session.client, found).only
-            count = session.client.extend(found.number, seconds, index=index, force=force)
+        # A submission's task is extended as its index, so that the submission knows the new limit.
+        is_of_job = TASK_ID.fullmatch(work) is not None
+        found = instances.lookup(operator, work, live=True, needs_job=is_of_job)
+        run = only(found.works, work) if found.works else None
+        if run is not None and run.number is not None and run.match != "job":
+            index = targets.load(session.client, [run])[0].only
+            count = session.client.extend(run.number, seconds, index=index, force=force)
         else:
-            if found is not None:
-                prefix = found.task_prefix + ("" if found.only is None else f"{found.only}.")
-                tasks = [e for e in operator.tasks(search=prefix) if instances.belongs(e, prefix)]
-            tasks = _of_one_run(work, tasks)
+            tasks = (
+                _running(operator, run, work)
+                if run
+                else [instances.only_live_task(operator, found, work)]
+            )
             operator.extend_tasks(tasks, seconds, force=force)
             count = len(tasks)
     if session.as_json:
@@ -157,14 +168,15 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
         click.echo(printable(f"extended {work} by {duration_text(seconds)}{detail}"))
 
 
-def _of_one_run(name: str, tasks: list[Task]) -> list[Task]:
+def _running(operator: OperatorClient, job: Work, text: str) -> list[Task]:
+    from mesos_py.cli.instances import belongs
     from mesos_py.model.task_states import is_terminal
 
-    if not (tasks := [each for each in tasks if not is_terminal(each.state)]):
-        raise NotFound("job or task", name, "is not running")
-    if len({each.framework_id.value for each in tasks}) > 1:
-        raise Conflict(f"several runs are named {name!r}; use an ID from `mesos-py tasks`")
-    return tasks
+    prefix = job.task_prefix + ("" if job.only is None else f"{job.only}.")
+    tasks = [each for each in operator.tasks(search=prefix) if belongs(each, prefix)]
+    if not (running := [each for each in tasks if not is_terminal(each.state)]):
+        raise NotFound("job or task", text, "is not running")
+    return running
 
 
 ALL: Final = (hold, release, defer, front, extend)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 from frameworks.jobs.protocol import job_path
 from mesos_py.cli import work
+from mesos_py.cli.names import listed
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.model.work_names import NUMBER, Work, index_in
+from mesos_py.model.work_names import NUMBER, Work
 
 if TYPE_CHECKING:
     from frameworks.jobs.client import Dependency, JobClient, Submission
@@ -39,6 +40,26 @@ class Target(NamedTuple):
         return option if self.only is None else self.only
 
 
+def find_all(
+    client: JobClient,
+    texts: Iterable[str],
+    field: str = "NUMBER",
+    *,
+    live: bool = False,
+    changes: bool = False,
+) -> list[Target]:
+    """Look up the submissions that command-line arguments name, each one once.
+
+    With `live`, a name means only those that have not ended, if there are any. With `changes`, the
+    error for a named job says how to stop that job.
+    """
+    found = {}
+    for text in texts:
+        for each in load(client, _submissions(client, text, field, live=live, changes=changes)):
+            found[each.submission.number, each.only] = each
+    return list(found.values())
+
+
 def find(
     client: JobClient,
     text: str,
@@ -47,61 +68,68 @@ def find(
     live: bool = False,
     changes: bool = False,
 ) -> Target:
-    """Look up the submission that a command-line argument names.
+    """Look up one submission like `find_all`. Raises Conflict if `text` names several."""
+    works = _submissions(client, text, field, live=live, changes=changes)
+    return load(client, [work.only(works, text)])[0]
 
-    With `live`, a name prefers a submission that has not ended. With `changes`, a name must not
-    select another user's submission.
-    """
+
+def _submissions(
+    client: JobClient, text: str, field: str, *, live: bool, changes: bool
+) -> Sequence[Work]:
+    try:
+        found = work.resolve(client.request, text, live=live, kind="submission")
+    except InvalidValue as error:
+        raise InvalidValue(field, error.value, error.reason) from None
+    if works := [each for each in found.works if each.number is not None]:
+        return works
+    raise work.not_found("submission", text, found, _why_missing(client, text, changes=changes))
+
+
+def _why_missing(client: JobClient, text: str, *, changes: bool) -> str:
     if match := NUMBER.fullmatch(text):
-        # Only a submission will do, so ignore a job whose name is this number.
-        if not (listed := client.submissions([int(match[1])], records=False).submissions):
-            raise NotFound("submission", text, _why_missing(client, text))
-        submission = listed[0]
-        return Target(submission, index_in(text, submission.number, submission.count, field))
-    found = work.resolve(client.request, text, live=live, kind="submission")
-    if found is None or found.number is None:
-        raise NotFound("submission", text, _why_missing(client, text))
-    if changes:
-        work.require_certain(found, text)
-    return target_of(client, found)
-
-
-def _why_missing(client: JobClient, text: str) -> str:
+        # This raises Unavailable if the registry is lost, and the submission may exist after all.
+        client.submissions([int(match[1])], records=False)
     if match := re.fullmatch(r"([0-9]+)_\[?([0-9]+[-,][-,0-9]+)]?", text):
         return f"to cancel or requeue several indices, write `{match[1]} --index {match[2]}`"
-    if (found := work.resolve(client.request, text)) and found.job:
-        return f"is a named job, not a submission; to stop it, use `mesos-py job stop {found.job}`"
+    for each in work.resolve(client.request, text, kind="job").works:
+        advice = "to stop it, use `mesos-py job stop" if changes else "see `mesos-py job status"
+        return f"is a named job, not a submission; {advice} {each.job}`"
     # Work that the caller may not view gets the same answer as work that does not exist.
     return "you have no such submission"
 
 
-def target_of(client: JobClient, found: Work) -> Target:
-    """Load the submission of resolved work."""
-    assert found.number is not None
-    submission = client.submission(found.number, records=False)
-    is_whole = found.match == "task" and submission.count == 1
-    return Target(submission, None if is_whole else found.only)
+def load(client: JobClient, works: Sequence[Work]) -> list[Target]:
+    """Load the submissions of resolved work."""
+    by_number = {each.number: each for each in works if each.number is not None}
+    targets = []
+    for submission in client.submissions(by_number, records=False).submissions:
+        found = by_number.pop(submission.number)
+        is_whole = found.match == "task" and submission.count == 1
+        targets.append(Target(submission, None if is_whole else found.only))
+    if by_number:
+        raise NotFound("submission", str(min(by_number)), "is no longer stored")
+    return targets
 
 
-def resolve(client: JobClient, text: str, *, live: bool = False, changes: bool = False) -> Work:
-    """Look up a job or submission. The options are those of `find`.
+def resolve(client: JobClient, text: str) -> Sequence[Work]:
+    """Look up a job, or the submissions of a name.
 
     An unknown name is returned as a job's name, so that the jobs API can say why it is missing.
     """
-    if (found := work.resolve(client.request, text, live=live)) is None:
-        if NUMBER.fullmatch(text):
-            # Let the submissions API raise the error: it is Unavailable if the registry is lost.
-            find(client, text)
-        job_path(text)  # Validates the name.
-        return Work("job", text)
-    if changes:
-        work.require_certain(found, text)
-    return found
+    found = work.resolve(client.request, text, kind="job")
+    if found.works:
+        return found.works
+    if NUMBER.fullmatch(text):
+        raise NotFound("submission", text, _why_missing(client, text, changes=False))
+    if found.namesakes:
+        raise work.not_found("job", text, found, "not found")
+    job_path(text)  # Validates the name.
+    return [Work("job", text)]
 
 
 def job_name(client: JobClient, text: str, *, changes: bool = False) -> str:
     """Return the job's name, for a command that reads or changes a whole job."""
-    found = resolve(client, text, changes=changes)
+    found = work.only(resolve(client, text), text)
     if found.job is None and found.match != "job":
         raise NotFound("job", text, f"not found; see `mesos-py job submissions {found.number}`")
     if changes and found.only is not None and found.instances > 1:
@@ -113,15 +141,19 @@ def dependencies(client: JobClient, values: Iterable[str]) -> list[Dependency]:
     """Convert the values of --after."""
     from frameworks.jobs.client import Dependency
 
-    found = []
+    found: list[Dependency] = []
     for value in values:
         given, _, text = value.rpartition(":")
         outcome = next((each for each in _OUTCOMES if each == (given or "success")), None)
         if outcome is None:
             raise InvalidValue("--after", value, "the outcome must be success, failure or any")
         try:
-            submission, index = find(client, text, "--after", changes=True)
-        except NotFound:
-            raise InvalidValue("--after", value, "names no submission") from None
-        found.append(Dependency(submission.number, outcome, index))
+            parents = find_all(client, [text], "--after")
+        except NotFound as error:
+            raise InvalidValue("--after", value, f"names no submission: {error.reason}") from None
+        if outcome == "failure" and len(parents) > 1:
+            # All dependencies must be met, so this would wait for every one of the runs to fail.
+            numbers = listed([str(each.submission.number) for each in parents])
+            raise InvalidValue("--after", value, f"names the submissions {numbers}; choose one")
+        found += (Dependency(each.submission.number, outcome, each.only) for each in parents)
     return found

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from mesos_py.cli import completers, output, queue_text
-from mesos_py.cli.names import tail
+from mesos_py.cli import completers, output, queue_text, work
+from mesos_py.cli.names import listed, tail
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.cli.work import request, resolve_if_available
-from mesos_py.errors import Conflict, MesosPyError, NotFound
-from mesos_py.model.work_names import NUMBER, Work
+from mesos_py.errors import MesosPyError, NotFound
+from mesos_py.model.work_names import Resolution, Work
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -26,7 +27,7 @@ _MAX_ANSWERS: Final = 5
 
 @click.command(short_help=SUMMARIES["explain"])
 @click.argument(
-    "subject", metavar="[NUMBER|FRAMEWORK|TASK]", required=False, shell_complete=completers.either
+    "subject", metavar="[NUMBER|NAME|FRAMEWORK]", required=False, shell_complete=completers.either
 )
 @click.option("--role", help="Explain this role's usage, rank and pending requests instead.")
 @click.option(
@@ -42,12 +43,12 @@ def command(
     \b
     Examples:
       mesos-py explain 41               # a submission
-      mesos-py explain train            # a task or framework
+      mesos-py explain train            # a run, job, task or framework
       mesos-py explain --role research  # a role
 
-    Without an argument, explain all frameworks. Identify a task that has not been launched yet by
-    the name of its resource request, such as the --name of `mesos-py run`. The name of a job also
-    shows what it waits for, such as the jobs in its `after`.
+    Without an argument, explain all frameworks. Name work as in any other command, or give a
+    framework or the name of its resource request. The name of a job also shows what it waits for,
+    such as the jobs in its `after`.
 
     USAGE is the largest fraction of any cluster resource in HELD. MIN-SHARE is the share that would
     apply if every active framework wanted the whole cluster.
@@ -61,85 +62,159 @@ def command(
             raise click.BadParameter("must not be empty", param_hint="--role")
         _print_role(rows.explain_role_row(client.explain_role(role)), as_json)
         return
-    queue = queue_text.fetch(client) if subject else None
-    named = _resolve(client, subject) if subject else None
-    positions = _find_in_queue(queue["entries"], subject, named) if queue and subject else []
-    entries = [queue["entries"][each] for each in positions] if queue else []
-    answer = [line for each in positions if queue for line in queue_text.answer(queue, each)]
-    found = _explain_entries(client, entries, subject, named)
-    listed = [rows.explain_row(each) | ({"answer": answer} if answer else {}) for each in found]
-    if not listed:
+    reports = _reports(client, subject) if subject else [_Report([], [], client.explain())]
+    if not any(each.frameworks for each in reports):
         _warn_of_suspect_registry(client)
     if as_json:
-        output.show_json(listed)
-    elif not listed:
+        output.show_json([row for each in reports for row in each.rows()])
+    elif not any(each.frameworks for each in reports):
         click.echo("no framework is connected", err=True)
     else:
         now = time.time()
-        for line in answer:
-            click.echo(line)
-        for row in listed:
-            if entries and not verbose and subject != row["framework_id"]:
-                _print_findings(_further_findings(row, entries[0]))
-            else:
-                _print_framework(row, now)
+        for report in reports:
+            for line in report.answer:
+                click.echo(line)
+            for row in report.rows():
+                if report.entries and not verbose and subject != row["framework_id"]:
+                    _print_findings(_further_findings(row, report.entries[0]))
+                else:
+                    _print_framework(row, now)
 
 
-def _resolve(client: OperatorClient, subject: str) -> Work | None:
+class _Report(NamedTuple):
+    """The queue's entries for one piece of work, its opening lines, and the master's details."""
+
+    entries: Sequence[Row]
+    answer: Sequence[str]
+    frameworks: Sequence[Response.Explain.Framework]
+
+    def rows(self) -> list[Row]:
+        from mesos_py.cli.rows import explain_row
+
+        answer = {"answer": self.answer} if self.answer else {}
+        return [explain_row(each) | answer for each in self.frameworks]
+
+
+def _reports(client: OperatorClient, subject: str) -> list[_Report]:
+    """Explain each run that `subject` names, or else a framework, a request or a task."""
+    queue = queue_text.fetch(client)
+    found, failure = Resolution(), None
     try:
-        found = resolve_if_available(client, subject, live=True)
-    except MesosPyError:
-        # Ignore the error, because the subject may be a task or a framework.
-        return None
-    return None if found is None or found.match == "task" else found
+        found = work.resolve(partial(work.request, client), subject, live=True)
+    except MesosPyError as error:
+        # Frameworks and the public queue can be explained without the job scheduler.
+        failure = error
+    is_past_name = all(each.match == "name" and not each.is_active for each in found.works)
+    if found.works and is_past_name and any(each.name == subject for each in client.explain()):
+        # A run that has ended must not hide a connected framework of the same name.
+        found = Resolution()
+    if len(found.works) > _MAX_ANSWERS:
+        rest = listed([str(each.number) for each in found.works[_MAX_ANSWERS:]])
+        click.echo(f"mesos-py explain: note: {subject!r} also names {rest}", err=True)
+    if found.works:
+        return [_of_work(client, queue, each) for each in found.works[:_MAX_ANSWERS]]
 
-
-def _find_in_queue(entries: Sequence[Row], subject: str, work: Work | None) -> list[int]:
-    """Return the positions of the entries that `subject` names, with waiting work first."""
-
-    def matching(key: str, value: object) -> list[int]:
-        return [position for position, each in enumerate(entries) if each[key] == value]
-
-    if work is not None and not work.is_guess:
-        found = matching("number", work.number) if work.number else matching("job", work.job)
-        # A job that is not queued may share its name with an attached run.
-        found = found or [e for e in matching("name", subject) if not entries[e]["job"]]
-    else:
+    def is_meant(entry: Row) -> bool:
         # A public queue also lists work that the resolver hides from the caller.
-        match = NUMBER.fullmatch(subject)
-        found = matching("job", subject) or (matching("number", int(match[1])) if match else [])
-    if not found and (work is None or work.is_guess):
-        named = matching("name", subject) + matching("framework_id", subject)
-        found = [each for each in named if entries[each]["framework_id"] is not None]
-    return sorted(found, key=lambda each: entries[each]["state"] == "running")[:_MAX_ANSWERS]
+        if entry["job"] or entry["number"]:
+            return subject in (entry["job"], str(entry["number"]), entry["framework_id"])
+        return entry["framework_id"] is not None and subject in (
+            entry["name"],
+            entry["framework_id"],
+        )
+
+    entries, answer = _in_queue(queue, is_meant)
+    try:
+        details = _of_framework_or_task(client, subject, found)
+    except NotFound as error:
+        if not entries:
+            raise failure or error from None
+        details = [_named(entries[0]["name"])]
+    return [_Report(entries, answer, details)]
 
 
-def _explain_entries(
-    client: OperatorClient, entries: Sequence[Row], subject: str | None, work: Work | None
-) -> Sequence[Response.Explain.Framework]:
-    """Fetch the details of `subject`, which has these entries in the queue."""
+def _in_queue(queue: Row | None, is_meant: Callable[[Row], bool]) -> tuple[list[Row], list[str]]:
+    """Return the first entries that are meant, with waiting work first, and their opening lines."""
+    if not queue:
+        return [], []
+    entries = queue["entries"]
+    positions = [position for position, each in enumerate(entries) if is_meant(each)]
+    positions.sort(key=lambda each: entries[each]["state"] == "running")
+    del positions[_MAX_ANSWERS:]
+    answer = [line for each in positions for line in queue_text.answer(queue, each)]
+    return [entries[each] for each in positions], answer
+
+
+def _of_work(client: OperatorClient, queue: Row | None, run: Work) -> _Report:
+    key, value = ("number", run.number) if run.number else ("job", run.job)
+    entries, answer = _in_queue(queue, lambda entry: entry[key] == value)
+    if run.number and not entries:
+        query = {"number": str(run.number), "records": "false"}
+        see = f"see `mesos-py job status {run.number}`"
+        states = (
+            e["state"] for e in work.request(client, "GET", "/submissions", query)["submissions"]
+        )
+        findings = [f"its state is {each}; {see}" for each in states]
+        return _Report([], [], [_named(f"submission {run.number}", findings)])
+    # The queue and the resource requests have a job's stored name, which can differ from the name
+    # under which the caller knows it.
+    job = entries[0]["job"] if entries else run.job
+    details = _requesting(client, job) or _held_back(client, run) or _of_tasks(client, run)
+    if not details:
+        findings = [] if entries else [f"it has no task; see `mesos-py job status {run.job}`"]
+        details = [_named(entries[0]["name"] if entries else f"job {run.job}", findings)]
+    return _Report(entries, answer, details)
+
+
+def _named(name: str, findings: Sequence[str] = ()) -> Response.Explain.Framework:
     from mesos_py.v1.operator_pb2 import Response
 
-    job = entries[0]["job"] if entries and entries[0]["framework_id"] != subject else None
-    if work is not None and work.match == "job":
-        job = job or work.job
-    number = work.number if work is not None and not entries else None
-    try:
-        if number is None or not NUMBER.fullmatch(subject or "") or client.tasks(task_id=subject):
-            return _fetch_explanations(client, job or subject)
-    except (NotFound, Conflict) as error:
-        if entries and isinstance(error, NotFound):
-            return [Response.Explain.Framework(name=entries[0]["name"])]
-        if number is None:
-            raise
-    query = {"number": str(number), "records": "false"}
-    return [
-        Response.Explain.Framework(
-            name=f"submission {number}",
-            findings=[f"its state is {each['state']}; see `mesos-py job status {number}`"],
-        )
-        for each in request(client, "GET", "/submissions", query)["submissions"]
-    ]
+    return Response.Explain.Framework(name=name, findings=findings)
+
+
+def _of_framework_or_task(
+    client: OperatorClient, subject: str, found: Resolution
+) -> Sequence[Response.Explain.Framework]:
+    from mesos_py.cli import find, instances
+
+    with contextlib.suppress(NotFound):
+        return client.explain(framework_id=find.framework(client, subject).id.value)
+    if waiting := _requesting(client, subject):
+        return waiting
+    if len(found.tasks) == 1 and instances.known_tasks(client, found.tasks[0]):
+        return client.explain(*found.tasks[0])
+    if len(found.tasks) > 1:
+        owners = dict.fromkeys(each.framework_id for each in found.tasks)
+        return [each for owner in owners for each in client.explain(framework_id=owner)]
+    reason = "no match by id, name or number; for older tasks, see `tasks --all`"
+    raise work.not_found("framework or task", subject, found, reason)
+
+
+def _requesting(client: OperatorClient, name: str | None) -> list[Response.Explain.Framework]:
+    """Find the frameworks with a resource request, by which the master knows an unlaunched task."""
+    return [each for each in client.explain() if any(e.name == name for e in each.requests)]
+
+
+def _held_back(client: OperatorClient, run: Work) -> list[Response.Explain.Framework]:
+    """Return the job scheduler's reasons for holding back a job, such as a dependency."""
+    if run.job is None:
+        return []
+    if not (job := work.request(client, "GET", f"/jobs/{run.job}", {"limit": "0"}))["waits"]:
+        return []
+    found = _named(f"job {run.job}", list(dict.fromkeys(each["reason"] for each in job["waits"])))
+    found.framework_id.value = next(iter(job["framework_ids"]), "")
+    return [found]
+
+
+def _of_tasks(client: OperatorClient, run: Work) -> Sequence[Response.Explain.Framework]:
+    """Explain the one task of a job, or else the framework of its tasks."""
+    from mesos_py.cli.instances import belongs
+
+    prefix = run.task_prefix + ("" if run.only is None else f"{run.only}.")
+    if not (tasks := [each for each in client.tasks(search=prefix) if belongs(each, prefix)]):
+        return []
+    task_id = tasks[0].task_id.value if len(tasks) == 1 else None
+    return client.explain(tasks[0].framework_id.value, task_id)
 
 
 def _warn_of_suspect_registry(client: OperatorClient) -> None:
@@ -147,57 +222,6 @@ def _warn_of_suspect_registry(client: OperatorClient) -> None:
 
     if warning := client.execute(Call(type=Call.GET_MASTER)).get_master.registry_warning:
         click.echo(output.printable(warning), err=True)
-
-
-def _fetch_explanations(
-    client: OperatorClient, subject: str | None
-) -> Sequence[Response.Explain.Framework]:
-    from mesos_py.cli import find
-
-    if subject is None:
-        return client.explain()
-    try:
-        return client.explain(framework_id=find.framework(client, subject).id.value)
-    except NotFound:
-        pass
-    # The master knows an unlaunched task only by its resource request.
-    waiting = [
-        each for each in client.explain() if any(wanted.name == subject for wanted in each.requests)
-    ]
-    if waiting:
-        return waiting
-    work = _resolve(client, subject)
-    if work is not None and work.match == "job" and (held := _explain_job(client, work)):
-        return held
-    try:
-        found = find.task(client, work.task_prefix if work and "@" in subject else subject)
-    except NotFound:
-        reason = "no match by id, name or id prefix; for older tasks, see `tasks --all`"
-        raise NotFound("framework or task", subject, reason) from None
-    except Conflict:
-        # Several tasks match. The tasks of a job share the job's name, so explain their framework
-        # if they all have the same one.
-        prefix = work.task_prefix if work and work.match == "job" else ""
-        tasks = client.tasks(search=prefix or subject)
-        owners = {each.framework_id.value for each in tasks if prefix or each.name == subject}
-        if len(owners) != 1:
-            raise
-        return client.explain(framework_id=owners.pop())
-    return client.explain(found.framework_id.value, found.task_id.value)
-
-
-def _explain_job(client: OperatorClient, work: Work) -> list[Response.Explain.Framework]:
-    """Return the job scheduler's reasons for holding back a job, such as a dependency."""
-    from mesos_py.v1.operator_pb2 import Response
-
-    if work.job is None:
-        return []
-    if not (job := request(client, "GET", f"/jobs/{work.job}", {"limit": "0"}))["waits"]:
-        return []
-    found = Response.Explain.Framework(name=f"job {work.job}")
-    found.findings.extend(dict.fromkeys(each["reason"] for each in job["waits"]))
-    found.framework_id.value = next(iter(job["framework_ids"]), "")
-    return [found]
 
 
 def _print_role(row: Row, as_json: bool) -> None:
@@ -246,9 +270,9 @@ def _print_framework(row: Row, now: float) -> None:
     click.echo("")
 
 
-def _print_table(title: str, listed: Sequence[Row], columns: Sequence[Column]) -> None:
+def _print_table(title: str, rows: Sequence[Row], columns: Sequence[Column]) -> None:
     click.echo(f"  {title}:")
-    output.show(listed, columns, as_json=False, empty="")
+    output.show(rows, columns, as_json=False, empty="")
 
 
 _REQUEST_COLUMNS = [

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Framework of the task, if TASK is ambiguous.",
+    help="Search only this framework, in which TASK may be a part of an ID.",
     shell_complete=completers.frameworks,
 )
 @with_master
@@ -47,7 +47,6 @@ def command(
     Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy, or
     if an index has not succeeded.
     """
-    from mesos_py.cli import instances
     from mesos_py.cli.copying import sweeps
     from mesos_py.cli.copying.copier import Copier, Origin
     from mesos_py.model.task_states import TASK_FINISHED, is_preempted, short_name
@@ -64,15 +63,14 @@ def command(
             copier.warn(path, f"the task has not succeeded; its state is {short_name(task.state)}")
 
     source, copier = parse_source(remote, dest), Copier(client, "mesos-py cp", quiet=quiet)
-    if framework is None and dest != "-":
-        found = sweeps.find(client, source.task)
-    else:
-        found = instances.task_to_read(client, source.task, framework)
+    found = sweeps.find(client, source.task, framework)
     if not isinstance(found, sweeps.Sweep):
         copier.copy(origin_of(found), source, dest)
         if source.is_outputs:
             check(found, dest)
         return copier.finish()
+    if dest == "-":
+        raise sweeps.too_many(found, source.task)
     origins = {index: origin_of(task) for index, task in found.tasks.items()}
     copier.copy_each(origins, source, dest, is_gang=found.is_gang)
     for index in range(found.size):

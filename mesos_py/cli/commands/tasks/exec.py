@@ -30,49 +30,41 @@ if TYPE_CHECKING:
 
 _STDIN: Final = 0
 _STDOUT: Final = 1
-_OPTIONS: Final = (
-    click.option(
-        "--index", type=click.IntRange(0), metavar="N", help="Instance of a job that has several."
-    ),
-    click.option("-i", "--interactive", is_flag=True, help="Forward stdin to the command."),
-    click.option("-t", "--tty", "terminal", is_flag=True, help="Allocate a pseudo-terminal."),
-    click.option(
-        "--user",
-        metavar="NAME",
-        help="User to run as, if the agent allows it.  [default: the task's]",
-    ),
-    click.option(
-        "-e",
-        "--env",
-        multiple=True,
-        metavar="NAME[=VALUE]",
-        help=VARIABLES_HELP,
-    ),
-    click.option(
-        "-w",
-        "--workdir",
-        metavar="DIR",
-        help="Working directory, absolute or relative to the task's.  [default: the task's]",
-    ),
+
+
+class _OptionsAroundTask(click.Command):
+    """A click command that accepts options between TASK and `--`, and leaves COMMAND unparsed."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.allow_interspersed_args = False
+        rest = self.make_parser(ctx).parse_args(list(args))[0].get("command")
+        if isinstance(rest, tuple) and rest and rest[0].startswith("-"):
+            if "--" not in rest and rest != ("--help",) and not ctx.resilient_parsing:
+                raise click.UsageError("put -- between the options and COMMAND", ctx)
+            ctx.allow_interspersed_args = True
+        return super().parse_args(ctx, args)
+
+
+@click.command(cls=_OptionsAroundTask, short_help=SUMMARIES["exec"])
+@click.option(
+    "--index", type=click.IntRange(0), metavar="N", help="Instance of a job that has several."
 )
-
-
-def session_options(function: Callable[..., int]) -> Callable[..., int]:
-    """Add `--index` and the options that `execute` takes."""
-    for option in reversed(_OPTIONS):
-        function = option(function)
-    return function
-
-
-@click.command(
-    short_help=SUMMARIES["exec"],
-    context_settings={"allow_interspersed_args": False},
+@click.option("-i", "--interactive", is_flag=True, help="Forward stdin to the command.")
+@click.option("-t", "--tty", "terminal", is_flag=True, help="Allocate a pseudo-terminal.")
+@click.option(
+    "--user", metavar="NAME", help="User to run as, if the agent allows it.  [default: the task's]"
 )
-@session_options
+@click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
+@click.option(
+    "-w",
+    "--workdir",
+    metavar="DIR",
+    help="Working directory, absolute or relative to the task's.  [default: the task's]",
+)
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Framework of the task, if TASK is ambiguous.",
+    help="Search only this framework, in which TASK may be a part of an ID.",
     shell_complete=completers.frameworks,
 )
 @click.argument("task", shell_complete=completers.live_tasks)
@@ -95,9 +87,10 @@ def command(
       mesos-py exec web -- cat app.conf  # one command
 
     The command inherits the task's environment, working directory and limits. A single argument
-    runs in a shell; several are executed directly. Options must come before TASK.
+    runs in a shell; several are executed directly. Options after TASK need a -- before COMMAND.
 
-    If the work has several tasks, choose one with NUMBER_INDEX or --index.
+    If the work has several tasks, choose one with NUMBER_INDEX or --index. `mesos-py job exec` is
+    the same command.
 
     Exits with the command's exit code, or 128+N if signal N terminated it. Ctrl-C terminates the
     command, except with -it, which forwards it like any other key. Programs that the command
@@ -105,8 +98,8 @@ def command(
     """
     from mesos_py.cli.instances import task_or_instance
 
-    if framework is not None and index is not None:
-        raise InvalidValue("--framework", framework, "cannot be used with --index")
+    if options["interactive"] and (word := options["command"][0]).isdecimal():
+        raise InvalidValue("COMMAND", word, f"is not a program; write --index {word} instead of -i")
     return execute(client, lambda: task_or_instance(client, task, framework, index), **options)
 
 
@@ -122,13 +115,12 @@ def execute(
     command: tuple[str, ...],
 ) -> int:
     """Validate the options, run the command in a task and return the exit code."""
-    words = words_of(command)
     if (terminal or interactive) and os.name != "posix":
         raise InvalidValue("-t" if terminal else "-i", True, "is not supported on this platform")
     if terminal and interactive and not os.isatty(_STDIN):
         raise InvalidValue("--tty", True, "cannot be used with -i: stdin is not a terminal")
     result = command_of(
-        words,
+        command,
         user=user,
         term=os.environ.get("TERM") if terminal else None,
         env=env,
@@ -163,16 +155,6 @@ def run_session(
         raise Unavailable(f"{text}: the task has probably terminated", task_id=found.task_id.value)
     # Decode Linux's wait status by hand, because the client's system may have another format.
     return of_signal(status & 0x7F) if status & 0x7F else status >> 8
-
-
-def words_of(command: Sequence[str]) -> list[str]:
-    """Return the command's arguments without a leading "--". Raises InvalidValue."""
-    words = list(command[1:] if command[0] == "--" else command)
-    if not words:
-        raise InvalidValue("COMMAND", "", "must not be empty")
-    if command[0].startswith("-") and command[0] != "--":
-        raise InvalidValue("COMMAND", command[0], "is not a program; options come before TASK")
-    return words
 
 
 def command_of(

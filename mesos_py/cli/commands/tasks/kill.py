@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Framework of the task, if TASK is ambiguous.",
+    help="Search only this framework, in which TASK may be a part of an ID.",
     shell_complete=completers.frameworks,
 )
 @click.option(
@@ -34,22 +34,36 @@ if TYPE_CHECKING:
 def command(
     client: OperatorClient, *, task: str, framework: str | None, grace_s: float | None
 ) -> None:
-    """Kill TASK (a number, name or ID).
+    """Kill one TASK (a number, name or ID).
 
     \b
     Examples:
       mesos-py kill train             # with the task's own grace period
       mesos-py kill --grace 0s train  # at once
+      mesos-py kill 41_7              # index 7 of submission 41
 
-    Returns once the master accepts the request. Use `mesos-py logs -f TASK` to wait for the task to
-    exit.
+    The task's job may replace it: a service always does, and a run does if it has retries left. To
+    end work for good, use `mesos-py job cancel` or `mesos-py job stop`. A sweep or gang without an
+    index, a name that several active runs share, and a run that has not started are refused.
+
+    Returns once the master accepts the request. To wait for the task to exit, give the printed ID
+    to `mesos-py logs -f`.
     """
-    from mesos_py.cli import instances
-    from mesos_py.model.task_states import is_terminal, short_name
+    from mesos_py.cli import instances, work
 
-    found = instances.task_to_change(client, task, framework)
-    name = found.task_id.value
-    if is_terminal(found.state):
-        raise Conflict(f"task {name!r} has already terminated: {short_name(found.state)}")
-    client.kill_task(found.framework_id.value, name, grace_s=grace_s)
-    click.echo(f"killing task {name}")
+    found = instances.lookup(client, task, framework, live=True)
+    run = work.only(found.works, task) if found.works else None
+    # Refuse even if only one index runs at the moment, so that timing cannot change the result.
+    if run and run.number and run.is_active and run.only is None and run.instances > 1:
+        one = (
+            "its ID"
+            if run.is_gang
+            else f"an index from {run.number}_0 to {run.number}_{run.instances - 1}"
+        )
+        raise Conflict(
+            f"{task!r} has {run.instances} tasks; end all with `mesos-py job cancel {run.number}`, "
+            f"or kill one by {one}"
+        )
+    victim = instances.only_live_task(client, found, task)
+    client.kill_task(victim.framework_id.value, victim.task_id.value, grace_s=grace_s)
+    click.echo(f"killing task {victim.task_id.value}")

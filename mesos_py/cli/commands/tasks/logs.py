@@ -2,178 +2,125 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from mesos_py.base.exit_codes import Exit
+from mesos_py.base import plugins
 from mesos_py.cli import completers
-from mesos_py.cli.options import SIZE, with_master
+from mesos_py.cli.options import (
+    SIZE,
+    master_option,
+    naming_the_default,
+    open_master,
+    timeout_option,
+)
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue, NotFound, Unavailable
-from mesos_py.model.task_output import describe_gap
+from mesos_py.config.help_sections import SectionedCommand
+from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
-    from mesos_py.operator import LogPart, OperatorClient
-    from mesos_py.v1.types_pb2 import Task
+    from mesos_py.cli.logs.printer import Options
+    from mesos_py.operator import OperatorClient
 
-# Initial size of the window that --tail searches for line breaks. It grows as needed.
-FIRST_LOOK_BYTES = 64 * 1024
+# mesos_py must not import frameworks, so the function that follows a job is loaded by name.
+_ENTRY_POINTS: Final = {"logs": "frameworks.jobs.cli.logs:show"}
 
 
-@click.command(short_help=SUMMARIES["logs"])
-@click.argument("task", shell_complete=completers.tasks)
-@click.option("-f", "--follow", is_flag=True, help="Stream new output until the task exits.")
-@click.option("--stderr", "from_stderr", is_flag=True, help="Show stderr instead of stdout.")
-@click.option("--file", "path", metavar="NAME", help="Show this sandbox file instead of stdout.")
-@click.option(
-    "--tail", "lines", type=click.IntRange(min=0), metavar="N", help="Only the last N lines."
+@click.command(
+    cls=SectionedCommand,
+    sections={
+        "Output": "--follow --stdout --stderr --file --tail --bytes --no-prefix --prefix",
+        "Tasks": "--index --run --all --framework",
+    },
+    short_help=SUMMARIES["logs"],
 )
-@click.option("--bytes", "size", type=SIZE, help="Only the last SIZE bytes.")
+@click.argument("name", shell_complete=completers.tasks)
+@click.option("-f", "--follow", is_flag=True, help="Stream until the work ends or is stopped.")
+@click.option("--stdout", "from_stdout", is_flag=True, help="Show only stdout.")
+@click.option("--stderr", "from_stderr", is_flag=True, help="Show only stderr, on stdout.")
+@click.option("--file", "path", metavar="PATH", help="Show only this sandbox file of one task.")
+@click.option(
+    "--tail", "lines", type=click.IntRange(0), metavar="N", help="Only each stream's last N lines."
+)
+@click.option("--bytes", "size", type=SIZE, help="Only each stream's last SIZE bytes.")
+@click.option(
+    "--prefix/--no-prefix",
+    default=None,
+    help="Prefix each line with its instance.  [default: with several instances or tasks]",
+)
+@click.option("-i", "--index", type=click.IntRange(0), metavar="N", help="Only this instance.")
+@click.option(
+    "--run", type=click.IntRange(1), metavar="N", help="Run of a batch job.  [default: the latest]"
+)
+@click.option("-a", "--all", "earlier", is_flag=True, help="Include each instance's earlier tasks.")
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Framework of the task, if TASK is ambiguous.",
+    help="Search only this framework, in which NAME may be a part of a task's ID.",
     shell_complete=completers.frameworks,
 )
-@with_master
-def command(
-    client: OperatorClient,
-    *,
-    task: str,
-    follow: bool,
-    from_stderr: bool,
-    path: str | None,
-    lines: int | None,
-    size: int | None,
-    framework: str | None,
-) -> int:
-    """Print the output of TASK (a number, name or ID).
+@master_option
+@timeout_option
+def command(name: str, framework: str | None, **given: Any) -> int:
+    """Print the output of a run, job or task, given by its number, NAME or ID.
 
     \b
     Examples:
-      mesos-py logs -f train                  # follow the output
+      mesos-py logs -f 41                     # follow a run, also while it waits
       mesos-py logs --stderr --tail 20 train  # the latest errors
+      mesos-py logs report --run 12 -i 3      # one instance of a job's earlier run
 
-    Output of a terminated task is available until its agent removes the sandbox. If the id or
-    name was used again after a task ended, the latest launch is shown. The bytes are written
-    unchanged to stdout, even with --stderr.
+    Shows each instance's current or last task, with its stdout on stdout and its stderr on stderr.
+    The output of an ended task is available until its agent removes the sandbox. Exits with code 5
+    if some output is missing. `mesos-py job logs` is the same command.
     """
-    from mesos_py.cli import instances
+    from mesos_py.cli.logs.printer import Options
 
-    if lines is not None and size is not None:
-        raise InvalidValue("--tail", lines, "cannot be given together with --bytes")
-    if from_stderr and path is not None:
-        raise InvalidValue("--file", path, "cannot be given together with --stderr")
-    found = instances.task_to_read(client, task, framework)
-    name = path or ("stderr" if from_stderr else "stdout")
-    offset, end = 0, None
-    if lines is not None:
-        offset, end = range_of_last_lines(client, found, name, lines)
-    elif size is not None:
-        offset = -size if size else end_of(client, found, name)
-    complete = copy(client, found, name, offset=offset, follow=follow, end=None if follow else end)
-    return Exit.OK if complete else Exit.INCOMPLETE
+    options = Options(**given)
+    if options.lines is not None and options.size is not None:
+        raise InvalidValue("--tail", options.lines, "cannot be given together with --bytes")
+    with (
+        open_master(options.master, options.timeout_s) as client,
+        naming_the_default(options.master),
+    ):
+        if options.path is not None:
+            return _show_file(client, name, framework, options)
+        return _show_streams(client, name, framework, options)
 
 
-def copy(
-    client: OperatorClient,
-    task: Task,
-    name: str,
-    *,
-    offset: int,
-    follow: bool,
-    end: int | None = None,
-) -> bool:
-    """Copy a sandbox file to stdout and report gaps on stderr. Return True if it was complete."""
-    parts = _read(client, task, name, offset, follow=follow)
-    out = sys.stdout.buffer
-    complete = True
-    for part in parts_before(end, parts):
-        if offset >= 0 and part.offset != offset:
-            complete = False
-            gap = describe_gap(offset, part.offset)
-            click.echo(f"mesos-py logs: {name} is incomplete: {gap}", err=True)
-        offset = part.offset + len(part.data)
-        out.write(part.data)
-        out.flush()
-    return complete
+def _selects_in_job(options: Options) -> bool:
+    return options.index is not None or options.run is not None or options.earlier
 
 
-def _read(
-    client: OperatorClient, task: Task, name: str, offset: int, *, follow: bool
-) -> Iterator[LogPart]:
-    """Yield a file's parts. With `follow`, continue after an outage of a job's agent."""
-    from mesos_py.cli.outages import await_agent
-    from mesos_py.model.task_states import TASK_UNREACHABLE
+def _show_streams(
+    client: OperatorClient, name: str, framework: str | None, options: Options
+) -> int:
+    from mesos_py.cli import instances, work
+    from mesos_py.cli.logs import one_task
+    from mesos_py.cli.main import import_own_package
 
-    if follow and task.state == TASK_UNREACHABLE:
-        await_agent(client, task)
-    ids = task.framework_id.value, task.task_id.value
-    while True:
-        try:
-            for part in client.read_log(*ids, name, offset=offset, follow=follow):
-                offset = part.offset + len(part.data)
-                yield part
-        except NotFound, Unavailable:
-            if not (follow and await_agent(client, task)):
-                raise
-        else:
-            return
-
-
-def parts_before(end: int | None, parts: Iterable[LogPart]) -> Iterator[LogPart]:
-    """Yield a file's parts up to the offset `end`, which omits what the task has written since."""
-    for part in parts:
-        if end is not None and part.offset + len(part.data) > end:
-            yield part._replace(data=part.data[: max(0, end - part.offset)])
-            return
-        yield part
-
-
-def end_of(client: OperatorClient, task: Task, name: str) -> int:
-    """Return the current end offset of a sandbox file."""
-    parts = list(
-        client.read_log(task.framework_id.value, task.task_id.value, name, offset=-1, length=1)
+    found = instances.lookup(
+        client, name, framework, live=False, needs_job=_selects_in_job(options)
     )
-    return parts[-1].offset + len(parts[-1].data) if parts else 0
+    if found.tasks:
+        return one_task.show(client, instances.only_task(client, found, name), options)
+    import_own_package("frameworks")
+    show_job = plugins.resolve("mesos_py.jobs", _ENTRY_POINTS, "logs")
+    return int(show_job(client, work.only(found.works, name), options))
 
 
-def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: int) -> int:
-    """Return the offset of a file's last `lines` lines, counting an unterminated final line."""
-    return range_of_last_lines(client, task, name, lines)[0]
+def _show_file(client: OperatorClient, name: str, framework: str | None, options: Options) -> int:
+    from mesos_py.cli.copying import sweeps
+    from mesos_py.cli.logs import one_task
 
-
-def range_of_last_lines(
-    client: OperatorClient, task: Task, name: str, lines: int
-) -> tuple[int, int]:
-    """Return the offsets at which a file's last `lines` lines now start and end."""
-    end = end_of(client, task, name)
-    window_bytes = FIRST_LOOK_BYTES
-    while True:
-        start = max(0, end - window_bytes)
-        ids = task.framework_id.value, task.task_id.value
-        parts = list(client.read_log(*ids, name, offset=start, length=end - start or 1))
-        # Rotation may have discarded the bytes at `start`.
-        first = parts[0].offset if parts else start
-        data = b"".join(part.data for part in parts)[: max(0, end - first)]
-        begin = last_lines_begin(data, lines)
-        if begin is not None:
-            return first + begin, end
-        if start == 0 or first > start:
-            return 0, end
-        window_bytes *= 4
-
-
-def last_lines_begin(data: bytes, lines: int) -> int | None:
-    """Return the offset of the last `lines` lines, or None if `data` has no earlier line."""
-    at = len(data) - data.endswith(b"\n")
-    if lines == 0:
-        return len(data)
-    for _ in range(lines):
-        at = data.rfind(b"\n", 0, at)
-        if at < 0:
-            return None
-    return at + 1
+    if options.from_stdout or options.from_stderr:
+        stream = "--stderr" if options.from_stderr else "--stdout"
+        raise InvalidValue("--file", options.path, f"cannot be given together with {stream}")
+    if _selects_in_job(options):
+        reason = "needs NUMBER_INDEX or a task's ID instead of --index, --run or --all"
+        raise InvalidValue("--file", options.path, reason)
+    found = sweeps.find(client, name, framework)
+    if isinstance(found, sweeps.Sweep):
+        raise sweeps.too_many(found, name)
+    return one_task.show(client, found, options)

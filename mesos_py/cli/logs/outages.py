@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from mesos_py.cli import instances, work
 from mesos_py.cli.output import printable
-from mesos_py.errors import NotFound, NotLeader, Unavailable
+from mesos_py.errors import Conflict, Forbidden, NotFound, NotLeader, Unavailable
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -18,8 +19,11 @@ if TYPE_CHECKING:
 _POLL_S: Final = 2.0
 
 
-def await_agent(client: OperatorClient, task: Task) -> bool:
-    """Block while a job waits for the task's agent, and say why. Return whether it blocked."""
+def await_agent(client: OperatorClient, task: Task, *, says: bool) -> bool:
+    """Block while a job waits for the task's agent, and with `says` say why.
+
+    Returns whether it blocked.
+    """
     said = ""
     while True:
         try:
@@ -30,8 +34,9 @@ def await_agent(client: OperatorClient, task: Task) -> bool:
             reason = said  # The wait outlasts a restart of the master.
         if not reason:
             return bool(said)
-        if reason != said:
-            click.echo(f"note: {printable(said := reason)}", err=True)
+        if says and reason != said:
+            click.echo(f"note: {printable(reason)}", err=True)
+        said = reason
         time.sleep(_POLL_S)
 
 
@@ -39,9 +44,14 @@ def _wait_reason(client: OperatorClient, task: Task) -> str:
     if not instances.belongs(task, ""):
         return ""
     task_id, agent_id = task.task_id.value, task.agent_id.value
-    if (found := work.resolve_if_available(client, task_id, live=True)) is None or not found.job:
+    try:
+        works = work.resolve(partial(work.request, client), task_id, kind="job").works
+    except Conflict, Forbidden:
+        # Jobs are off, or the caller may not ask the job scheduler.
         return ""
-    job = work.request(client, "GET", f"/jobs/{found.job}", instances.ALL_TASKS)
+    if not works or not works[0].job:
+        return ""
+    job = work.request(client, "GET", f"/jobs/{works[0].job}", instances.ALL_TASKS)
     if (row := next((each for each in job["tasks"] if each["task_id"] == task_id), None)) is None:
         return ""
     if row["state"] == "unreachable":

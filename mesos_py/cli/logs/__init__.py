@@ -1,0 +1,1 @@
+"""Printing the output of tasks, for `mesos-py logs`."""
