@@ -56,7 +56,7 @@ def test_commands_find_tasks_that_a_new_leader_copied_from_the_agent(tmp_path):
         assert (listed.code, [row["exit_code"] for row in json.loads(listed.out)]) == (0, [0, 0])
         cut = cluster.cli("tasks", "--limit", "1", "--json")
         assert (cut.code, len(json.loads(cut.out)), "--limit" in cut.err) == (0, 1, True)
-        assert cluster.cli("logs", "night").out == b"second\n"
+        assert cluster.cli("logs", "night", "--framework", "cron").out == b"second\n"
         usage = cluster.cli("usage", "--csv")
         assert (usage.code, usage.out.splitlines()[1][:6]) == (0, b'"*",2,')
         header, row = usage.out.splitlines()

@@ -113,7 +113,7 @@ def test_interrupted_logs_follow_exits_130_silently(cluster, tmp_path, go):
 @pytest.mark.extended_except("../")
 def test_logs_rejects_missing_files_and_paths_outside_the_sandbox(cluster, path):
     cluster.cli("run", "--name", "boxed", "true")
-    ended = cluster.cli("logs", "boxed-", "--file", path)
+    ended = cluster.cli("logs", "boxed", "--file", path)
     assert ended.code in (1, 2)
     assert ended.out == b""
     assert ended.err.startswith("mesos-py: error: ")
@@ -200,7 +200,9 @@ def test_kill_sends_sigkill_after_the_given_grace_period(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_kill_command_rejects_an_ambiguous_name_and_accepts_an_id_prefix(cluster, tmp_path, go):
+def test_kill_command_rejects_a_shared_name_and_accepts_an_id_prefix_in_a_framework(
+    cluster, tmp_path, go
+):
     runs = [
         cluster.start("run", "--name", "twin", "--cpus", "0.1", f"touch {tmp_path}/{n}; {go}")
         for n in range(2)
@@ -208,10 +210,13 @@ def test_kill_command_rejects_an_ambiguous_name_and_accepts_an_id_prefix(cluster
     until(lambda: (tmp_path / "0").exists() and (tmp_path / "1").exists())
     ended = cluster.cli("kill", "twin")
     assert ended.code == 1
-    first, second = sorted(r["id"] for r in cluster.json("tasks") if r["name"] == "twin")
-    assert first in ended.err
-    assert second in ended.err
-    assert cluster.cli("kill", first[:-1]).out == f"killing task {first}\n".encode()
+    rows = [row for row in cluster.json("tasks") if row["name"] == "twin"]
+    assert len(rows) == 2
+    for row in rows:
+        assert (row["number"] or row["id"]).removesuffix("_0") in ended.err
+    first = rows[0]["id"]
+    killed = cluster.cli("kill", first[:-1], "--framework", rows[0]["framework_id"])
+    assert killed.out == f"killing task {first}\n".encode()
     # Let the other task finish only after the killed one has exited.
     until(lambda: any(run.poll() is not None for run in runs))
     (tmp_path / "go").touch()

@@ -12,4 +12,4 @@ def test_logs_prints_an_array_in_index_order_and_explain_takes_its_name(tmp_path
         logs = cluster.cli("job", "logs", name, "--no-prefix")
 
         assert (logs.code, list(map(int, logs.out.split()))) == (0, list(range(250)))
-        assert b"jobs of" in cluster.cli("explain", name).out
+        assert b"its state is succeeded" in cluster.cli("explain", name).out

@@ -29,7 +29,10 @@ def test_results_of_an_ended_sweep_are_found_by_number_and_name(cli):
 
     assert cli("alice", "cp", "1_1:score.txt", "-") == "1\n"
     assert cli("alice", "job", "logs", "sweep", "--no-prefix").split() == ["0", "1"]
-    assert "1_0 to 1_1" in cli("alice", "logs", "sweep", code=1)
+    assert cli("alice", "logs", "sweep") == "1_0 | 0\n1_1 | 1\n"
+    assert "sweep@alice" in cli("admin", "logs", "sweep", code=1)
+    assert "sweep@alice" not in cli("bob", "logs", "sweep", code=1)
+    assert cli("admin", "logs", "sweep@alice", "-i", "1") == "1\n"
     assert "has ended" in cli("alice", "job", "exec", "3", "true", code=1)
     assert "succeeded" in cli("alice", "explain", "sweep")
     assert "1_1 nobody" in " ".join(cli("alice", "tasks", "--all").split())

@@ -1,16 +1,22 @@
 """A fake master that serves only the operator API, from lists that a test fills."""
 
+import asyncio
+import math
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import NoReturn
+from unittest.mock import AsyncMock
 
 import grpc
 
+from master.jobs import names
 from mesos_py.errors import MesosPyError, NotFound
-from mesos_py.model.work_names import RESOLVE_PATH
+from mesos_py.model.job_requests import json_response
+from mesos_py.model.task_states import is_terminal
+from mesos_py.model.work_names import RESOLVE_PATH, Resolution, TaskKey
 from mesos_py.resources import Resources
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, calendar_pb2, jobs_pb2, maintenance_pb2, types_pb2
+from mesos_py.v1 import agent_pb2, calendar_pb2, maintenance_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import (
     OperatorServiceServicer,
@@ -112,9 +118,25 @@ class FakeMaster(OperatorServiceServicer):
         return getattr(self, f"_{kind.lower()}")(request)
 
     def CallJobs(self, request, context):
-        """Answer as a job scheduler in which no name matches any work."""
-        assert request.path.endswith(RESOLVE_PATH), request.path
-        return jobs_pb2.Response(status=200, body=b'{"work": null}')
+        """Answer as a master without jobs, whose tasks are all the caller's own."""
+        if not request.path.endswith(RESOLVE_PATH):
+            return json_response({"jobs": []})
+        if request.query["kind"] != "any":
+            return json_response(Resolution().to_json())
+        known = [
+            names.Candidate(
+                TaskKey(each.framework_id.value, each.task_id.value),
+                each.name,
+                "",
+                request.query["user"],
+                each.launched_time,
+                each.ended_time if is_terminal(each.state) else math.inf,
+            )
+            for each in self.tasks
+        ]
+        no_work, no_history = AsyncMock(return_value=Resolution()), AsyncMock(return_value=[])
+        found = asyncio.run(names.resolve(None, request.query, known, no_work, no_history))
+        return json_response(found.to_json())
 
     def ReadOutput(self, request, context):
         if self.failure is not None:
@@ -157,6 +179,7 @@ class FakeMaster(OperatorServiceServicer):
     def _get_tasks(self, call):
         wanted = call.get_tasks.framework_id.value
         tasks = [t for t in self.tasks if not wanted or t.framework_id.value == wanted]
+        tasks = [t for t in tasks if call.get_tasks.task_id.value in ("", t.task_id.value)]
         return pb.Response(get_tasks=pb.Response.GetTasks(tasks=tasks))
 
     def _get_task_history(self, _):

@@ -2,10 +2,10 @@
 
 import pytest
 
-from mesos_py.cli.commands.tasks.logs import last_lines_begin
+from mesos_py.cli.logs.ranges import last_lines_begin
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as pb
-from mesos_py.v1.types_pb2 import TASK_FINISHED, TASK_KILLED, FrameworkID
+from mesos_py.v1.types_pb2 import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, FrameworkID
 from tests.unit.mesos_py.cli import fake_master as fake
 
 pytestmark = pytest.mark.long
@@ -58,13 +58,23 @@ def test_logs_outputs_binary_data_unchanged(written, cli):
 def test_logs_options_select_the_file_and_the_range(master, written, cli, args, out):
     master.frameworks.append(fake.framework(0, "f"))
     written(b"one\ntwo\nthree\nfour", chunk=3)
-    ended = cli("logs", "job-1", *args)
+    only_stdout = [] if args[0] in ("--stderr", "--file") else ["--stdout"]
+    ended = cli("logs", "job-1", *args, *only_stdout)
     assert (ended.code, ended.out, ended.err) == (0, out, "")
+
+
+@pytest.mark.parametrize("command", ["logs", "job logs", "logs -f"])
+def test_logs_prints_both_streams_apart(master, written, cli, command):
+    written(b"x")
+    master.tasks[0].state = TASK_RUNNING
+    ended = cli(*command.split(), "job")
+    assert (ended.code, ended.out, ended.err) == (0, "x", "to stderr\n")
 
 
 def test_logs_follow_sets_the_follow_flag_only_on_the_last_read(master, written, cli):
     written(b"x")
-    cli("logs", "job", "-f")
+    master.tasks[0].state = TASK_RUNNING
+    cli("logs", "job", "-f", "--stdout", "--tail", "1")
     assert master.reads[-1].follow
     assert not any(read.follow for read in master.reads[:-1])
 
@@ -136,7 +146,7 @@ def test_logs_of_an_ambiguous_task_lists_the_matches(master, cli):
 
 
 def test_kill_sends_the_full_task_and_framework_ids(master, cli):
-    master.tasks += [fake.task("web-1", framework=1)]
+    master.tasks += [fake.task("web-1", framework=1, name="web")]
     ended = cli("kill", "web", "--grace", "2s")
     assert (ended.code, ended.out) == (0, "killing task web-1\n")
     order = master.calls[-1]

@@ -1,7 +1,7 @@
 """Commands ask the master only for the tasks and agents that they need."""
 
 from mesos_py.v1.operator_pb2 import Call
-from tests.unit.mesos_py.cli.fake_master import CLUSTER, agent, task
+from tests.unit.mesos_py.cli.fake_master import CLUSTER, agent, framework, task
 
 
 def test_tasks_asks_for_active_tasks_and_their_agents(master, cli):
@@ -13,7 +13,8 @@ def test_tasks_asks_for_active_tasks_and_their_agents(master, cli):
     assert agents.agent_filter.agent_ids == [f"{CLUSTER}-S0"]
 
 
-def test_kill_searches_for_its_task_and_selects_among_the_results(master, cli):
-    master.tasks = [task("first"), task("second")]
-    assert cli("kill", "sec").out == "killing task second\n"
-    assert master.calls[0].get_tasks.search == "sec"
+def test_kill_searches_a_framework_for_a_part_of_an_id(master, cli):
+    master.frameworks, master.tasks = [framework(0, "f")], [task("first"), task("second")]
+    assert "a part of an id needs --framework" in cli("kill", "sec").err
+    assert cli("kill", "sec", "--framework", "f").out == "killing task second\n"
+    assert master.calls[1].get_tasks.search == "sec"

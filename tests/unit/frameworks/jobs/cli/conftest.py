@@ -11,6 +11,7 @@ from frameworks.jobs.core import api
 from frameworks.jobs.core.api import dry_run
 from frameworks.jobs.core.scheduler import JobScheduler
 from mesos_py.base.clock import SystemClock
+from mesos_py.cli import work
 from mesos_py.security.caller import UNRESTRICTED, Policy
 from tests.unit.mesos_py.cli.conftest import cli, plain_environment  # noqa: F401
 
@@ -29,6 +30,7 @@ def scheduler(monkeypatch, tmp_path):
         return json.loads(json.dumps(reply))
 
     monkeypatch.setattr(JobClient, "request", request)
+    monkeypatch.setattr(work, "request", request)
     monkeypatch.setattr(waiting, "_FIRST_PAUSE_S", 0)
     monkeypatch.setattr(dry_run, "unplaced", lambda *_: dry_run.Unplaced())
     monkeypatch.chdir(tmp_path)

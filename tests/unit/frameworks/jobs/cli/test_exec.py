@@ -2,7 +2,7 @@
 
 import pytest
 
-from frameworks.jobs.cli import executing
+from frameworks.jobs.cli.group import command as job
 from mesos_py.cli.instances import choose
 from mesos_py.errors import Conflict
 
@@ -28,15 +28,15 @@ def test_ready_task_is_preferred_during_an_update(tasks):
 
 @pytest.mark.parametrize("index", [None, 2])
 def test_ambiguous_or_unknown_instance_is_refused_with_the_choices(index):
-    job = {"name": "a", "tasks": [task("x"), task("y", "starting", index=1)]}
+    status = {"name": "a", "tasks": [task("x"), task("y", "starting", index=1)]}
     with pytest.raises(Conflict, match=r"0 \(running on h, task x\), 1 \(starting on h, task y\)"):
-        choose(job, index)
+        choose(status, index)
 
 
 @pytest.mark.parametrize("start", ["a --index 1 --", "--index 1 a --", "--index 1 a"])
 def test_command_keeps_its_own_options(start):
-    given = executing.command.make_context("exec", f"{start} grep -i -- x".split()).params
-    assert (given["name"], given["index"], given["interactive"]) == ("a", 1, False)
+    given = job.commands["exec"].make_context("exec", f"{start} grep -i -- x".split()).params
+    assert (given["task"], given["index"], given["interactive"]) == ("a", 1, False)
     assert given["command"] == ("grep", "-i", "--", "x")
 
 

@@ -5,7 +5,8 @@ from unittest import mock
 import pytest
 
 from frameworks.jobs.cli.log_tasks import LogTask, TaskFinder, current
-from frameworks.jobs.cli.logs import JobLogs, Options
+from frameworks.jobs.cli.logs import JobLogs
+from mesos_py.cli.logs.printer import Options
 from mesos_py.errors import NotFound
 from mesos_py.operator import LogPart
 from mesos_py.v1 import history_pb2
@@ -72,7 +73,7 @@ def test_missing_output_exits_with_5_after_the_rest_is_printed(capfdbinary, coun
     job["ended"] = [row("a.1.0.x"), row("a.1.1.y", 1)]
     client = operator()
     client.read_log.side_effect = [first, [], [LogPart(0, b"rest")], []]
-    options = Options(None, "a", None, None, False, False, False, None, None)
+    options = Options()
     assert JobLogs(job, None, client, options).show() == 5
     captured = capfdbinary.readouterr()
     assert captured.out == b"1.y | rest\n"
@@ -94,7 +95,7 @@ def test_streams_stay_apart_unless_only_one_is_selected(capfdbinary, stdout, std
     job["tasks"] = [row("a.0.0.x", state="running")]
     client = operator()
     client.read_log = lambda *ids, offset: [LogPart(0, ids[-1].encode())]
-    options = Options(None, "a", None, None, False, False, stderr, None, None, stdout)
+    options = Options(from_stdout=stdout, from_stderr=stderr)
     assert JobLogs(job, None, client, options).show() == 0
     assert tuple(capfdbinary.readouterr()) == wanted
 
@@ -113,8 +114,8 @@ def test_submission_output_is_prefixed_with_number_and_index(capfdbinary, earlie
     job["ended"] = [row("a.1.2.x", 2, "killed") | {"message": "Preempted"}]
     client = operator()
     client.read_log.side_effect = [[LogPart(0, b"epoch 1\n")], []]
-    options = Options(None, "a", None, None, earlier, False, False, None, None, number=6)
-    assert JobLogs(job, None, client, options).show() == 0
+    options = Options(earlier=earlier)
+    assert JobLogs(job, None, client, options, number=6).show() == 0
     captured = capfdbinary.readouterr()
     assert captured.out == prefix + b" | epoch 1\n"
     assert (b"note: 6_2 killed: Preempted" in captured.err) != earlier
@@ -125,9 +126,9 @@ def test_tail_of_a_growing_log_prints_only_the_requested_lines(capfdbinary, monk
     job["waits"] = []
     job["tasks"] = [row("a.0.0.x", state="running")]
     # The log had three lines when the command measured it.
-    monkeypatch.setattr("mesos_py.cli.commands.tasks.logs.end_of", lambda *_: 6)
+    monkeypatch.setattr("mesos_py.cli.logs.ranges.end_of", lambda *_: 6)
     client = operator()
     client.read_log = lambda *_, offset, **__: [LogPart(offset, b"1\n2\n3\n4\n5\n"[offset:])]
-    options = Options(None, "a", None, None, False, False, False, 2, None, True)
+    options = Options(lines=2, from_stdout=True)
     assert JobLogs(job, None, client, options).show() == 0
     assert capfdbinary.readouterr().out == b"2\n3\n"

@@ -1,16 +1,17 @@
 """How commands resolve names, against a simulated cluster."""
 
-import json
 import re
+from unittest.mock import Mock
 
 import pytest
 
+from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.client import JobClient
 from mesos_py.cli import instances, work
+from mesos_py.cli.copying import sweeps
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.operator import OperatorClient
-from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.v1.types_pb2 import Task
 from tests.kit.job_world.submissions import SubmissionWorld
 from tests.kit.job_world.world import service
@@ -24,17 +25,13 @@ class Lab(SubmissionWorld):
 
     def __init__(self, client):
         super().__init__()
-        self.client, self.attached, self.principal = client, [], "ann"
+        self.client, self.principal = client, "ann"
 
     def start(self, name="sweep", command="run_s=9999", owner="ann", **fields):
         self.principal = owner
         self.submit(command, name=name, user=owner, cpus=0.1, **fields)
         self.principal = "ann"
         self.run_for(10)
-
-    def attach(self, task_id, name="", user="ann", state=TASK_RUNNING):
-        ids = {"task_id": {"value": task_id}, "framework_id": {"value": f"run-{user}"}}
-        self.attached.append(Task(name=name, user=user, state=state, **ids))
 
     def list_tasks(self, framework_id=None, task_id=None, **_):
         launched = [
@@ -47,20 +44,22 @@ class Lab(SubmissionWorld):
             )
             for position, each in enumerate(self.launches())
         ]
-        return [e for e in launched + self.attached if task_id in (None, e.task_id.value)]
+        return [e for e in launched if task_id in (None, e.task_id.value)]
 
     def live(self, text, index=None):
         return title(instances.task_or_instance(self.client, text, None, index))
 
     def read(self, text):
-        return title(instances.task_to_read(self.client, text, None))
+        found = sweeps.find(self.client, text, None)
+        return len(found.tasks) if isinstance(found, sweeps.Sweep) else title(found)
 
-    def victim(self, text):
-        return title(instances.task_to_change(self.client, text, None))
+    def states(self, *numbers):
+        self.run_for(20)
+        return [self.get(each)["state"] for each in numbers]
 
 
 def title(task):
-    """Return JOB/INDEX for the task of a job, and the ID of any other task."""
+    """Return JOB/INDEX for the task of a job."""
     return "/".join(task.task_id.value.split(".")[::3])
 
 
@@ -74,27 +73,39 @@ def lab(master, monkeypatch):  # noqa: F811
         monkeypatch.setattr(JobClient, "request", request)
         monkeypatch.setattr(work, "request", request)
         monkeypatch.setattr(work, "own_user", lambda: "ann")
-        monkeypatch.setattr(client, "tasks", made.list_tasks)
+        monkeypatch.setattr(OperatorClient, "tasks", made.list_tasks)
+        for call in ("kill_task", "signal_task"):
+            monkeypatch.setattr(OperatorClient, call, Mock())
         yield made
 
 
 def test_every_printed_name_selects_the_same_work(lab, cli):
     lab.start()
-    for text in ("1", "1_0", "sweep", "sweep-1", lab.alive()[0].task_id):
-        assert {lab.live(text), lab.read(text), lab.victim(text)} == {"sweep-1/0"}
+    names = ["1", "1_0", "sweep", "sweep-1", "sweep@ann"]
+    for text in names:
+        assert {lab.live(text), lab.read(text)} == {"sweep-1/0"}
+    for text in (*names, lab.alive()[0].task_id):
         for command in ("status", "submissions", "history", "export", "endpoints"):
             assert cli("job", command, text).code == 0
 
 
-@pytest.mark.parametrize("select", [Lab.live, Lab.read, Lab.victim])
-def test_array_needs_an_index(lab, select):
+def test_sweep_is_read_whole_but_needs_an_index_for_one_live_task(lab):
     lab.start(instances=3)
-    assert (select(lab, "1_2"), select(lab, "2")) == ("sweep-1/2", "sweep-1/1")
+    for select in (lab.live, lab.read):
+        assert (select("1_2"), select("2")) == ("sweep-1/2", "sweep-1/1")
+        with pytest.raises(InvalidValue, match="1_0 to 1_2"):
+            select("1_3")
     for text in ("1", "sweep", "sweep-1"):
+        assert lab.read(text) == 3
         with pytest.raises(Conflict, match="1_0"):
-            select(lab, text)
-    with pytest.raises(InvalidValue, match="1_0 to 1_2"):
-        select(lab, "1_3")
+            lab.live(text)
+
+
+def test_kill_refuses_a_sweep_even_if_only_one_index_runs(lab, cli):
+    lab.start(instances=3, parallel=1)
+    assert "end all with `mesos-py job cancel 1`" in cli("kill", "sweep").err
+    OperatorClient.kill_task.assert_not_called()
+    assert cli("kill", "1_0").out == f"killing task {lab.alive()[0].task_id}\n"
 
 
 def test_gang_member_is_chosen_by_task_id_or_index_option(lab):
@@ -104,11 +115,82 @@ def test_gang_member_is_chosen_by_task_id_or_index_option(lab):
     assert lab.live("1", 1) == "sweep-1/1"
 
 
-def test_name_means_the_latest_own_submission_or_the_one_that_runs(lab):
+def test_live_task_of_a_name_is_that_of_the_only_own_active_run(lab):
     lab.start()
     lab.start(command="run_s=1")
     lab.start(owner="bob")
-    assert (lab.read("sweep"), lab.live("sweep")) == ("sweep-2/0", "sweep-1/0")
+    assert lab.live("sweep") == "sweep-1/0"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("kill grid", "exec grid true", "cp grid out", "logs grid", "forward grid 0:80"),
+        *("job stop grid", "job delete grid", "job extend grid 1h", "job history grid"),
+    ],
+)
+def test_command_for_one_run_refuses_a_shared_name_and_lists_the_numbers(lab, cli, line):
+    lab.start("grid")
+    lab.start("grid")
+    ended = cli(*line.split())
+    assert ended.code == 1
+    assert "2 overlapping submissions: 1, 2; choose one" in ended.err
+    assert lab.states(1, 2) == ["running", "running"]
+
+
+def test_queue_controls_cover_every_run_of_a_shared_name(lab, cli):
+    for _ in range(2):
+        lab.start("grid", body={"hold": True})
+    assert cli("job", "front", "grid").table[0][:2] == ["submission", "2"]
+    assert cli("job", "release", "grid").code == 0
+    assert lab.states(1, 2) == ["running", "running"]
+    for command in ("status", "submissions"):
+        rows = cli("job", command, "grid", "--json").json["submissions"]
+        assert [each["number"] for each in rows] == [1, 2]
+    assert cli("job", "cancel", "grid", "2").out.count("cancelled") == 2
+    assert lab.states(1, 2) == ["cancelled", "cancelled"]
+
+
+def test_wait_fails_if_any_overlapping_run_has_failed(lab, cli):
+    lab.start("grid", "run_s=15 code=1")
+    lab.start("grid", "run_s=1")
+    assert lab.states(1, 2) == ["failed", "succeeded"]
+    assert cli("job", "wait", "grid").code == 1
+
+
+def test_wait_for_a_repeated_name_says_that_it_leaves_earlier_runs_out(lab, cli):
+    lab.start("grid", "run_s=1 code=1")
+    lab.start("grid", "run_s=1")
+    ended = cli("job", "wait", "grid")
+    assert ended.code == 0
+    assert "'grid' means submission 2, and leaves out 1 earlier submission" in ended.err
+
+
+def test_after_waits_for_every_run_of_a_name_but_not_for_all_to_fail(lab):
+    lab.start("grid")
+    lab.start("grid")
+    assert [each.number for each in targets.dependencies(JobClient(), ["any:grid"])] == [1, 2]
+    with pytest.raises(InvalidValue, match="submissions 1, 2; choose one"):
+        targets.dependencies(JobClient(), ["failure:grid"])
+
+
+@pytest.mark.parametrize("line", ["signal USR1 grid", "job signal grid USR1"])
+def test_signal_reaches_all_running_tasks_and_reports_a_queued_run(lab, cli, line):
+    lab.start("grid", instances=2)
+    lab.start("grid", instances=2, gang=True)
+    lab.start("grid", body={"hold": True})
+    ended = cli(*line.split())
+    signalled = {each.args[1] for each in OperatorClient.signal_task.call_args_list}
+    assert (len(signalled), signalled) == (4, {each.task_id for each in lab.alive()})
+    assert (ended.code, "is still queued" in ended.err) == (5, True)
+
+
+def test_explain_covers_every_waiting_run_of_a_name(lab, cli, master):  # noqa: F811
+    for number in (1, 2):
+        lab.start("grid", body={"hold": True})
+        entry = {"number": number, "name": "grid", "job": f"grid-{number}", "user": "ann"}
+        master.queue.setdefault("entries", []).append(entry | {"state": "held"})
+    assert re.findall(r"^(\d) \(grid\)", cli("explain", "grid").out, re.M) == ["1", "2"]
 
 
 def test_missing_live_task_is_reported_as_queued_ended_or_unknown(lab):
@@ -121,7 +203,7 @@ def test_missing_live_task_is_reported_as_queued_ended_or_unknown(lab):
             lab.live(text)
     for text in ("held", "5_1"):
         with pytest.raises(Conflict, match=r"is still queued.*`mesos-py job cancel \d"):
-            lab.victim(text)
+            lab.live(text)
     with pytest.raises(NotFound):
         lab.live("absent")
 
@@ -134,55 +216,20 @@ def test_ended_task_is_found_after_its_job_is_deleted(lab, cli):
     assert (lab.names(), lab.read("1_1")) == ([], "sweep-1/1")
 
 
-def test_job_commands_change_another_users_submission_only_by_number(lab, cli):
+def test_bare_name_of_another_users_run_is_refused_with_the_forms_that_work(lab, cli):
     lab.start(owner="bob")
-    for command in ("cancel", "delete", "stop", "hold", "requeue"):
-        assert "use its number, 1" in cli("job", command, "sweep").err
-    # `kill` accepts the start of a task's ID.
-    assert lab.read("sweep") == lab.victim("sweep") == lab.victim("1") == "sweep-1/0"
+    commands = [f"job {each}" for each in ("cancel", "delete", "stop", "hold", "requeue", "status")]
+    for command in (*commands, "kill", "logs", "explain"):
+        ended = cli(*command.split(), "sweep")
+        assert (ended.code, "its number, a task ID or sweep@bob" in ended.err) == (1, True)
+    assert lab.read("sweep@bob") == lab.live("sweep@bob") == lab.live("1") == "sweep-1/0"
 
 
-def test_hidden_work_is_unknown_in_every_form(lab):
-    lab.start(owner="bob")
-    rule = {"principals": {"values": ["ann"]}, "users": {"type": "NONE"}}
-    lab.policy.authorizer = parse_acls(json.dumps({"view_tasks": [rule]}), "acls")
-    for text in ("1", "1_9", "sweep", "sweep-1", "sweep-1@bob", lab.alive()[0].task_id):
-        assert lab.request("GET", "/jobs:resolve", name=text) == {"work": None}
-
-
-@pytest.mark.parametrize("task_id", ["train-1", "1f3a"])
-def test_number_is_part_of_a_task_id_only_if_no_submission_has_it(lab, task_id):
-    lab.attach(task_id)
-    assert lab.victim("1") == task_id
+def test_own_name_is_not_disturbed_by_another_users_job_of_that_name(lab, cli):
+    lab.principal = "bob"
+    lab.deploy(service("sweep"))
     lab.start()
-    assert lab.victim("1") == "sweep-1/0"
-
-
-def test_exact_id_or_name_of_an_own_task_goes_before_a_submission(lab):
-    lab.start()
-    lab.attach("other", "sweep", "bob")
-    lab.attach("1", "sweep")
-    assert [lab.victim(each) for each in ("1", "sweep", "1_0")] == ["1", "1", "sweep-1/0"]
-
-
-def test_submission_goes_before_an_earlier_attached_run(lab):
-    lab.attach("old", "sweep", state=TASK_FINISHED)
-    lab.start()
-    assert lab.read("sweep") == "sweep-1/0"
-
-
-@pytest.mark.parametrize("rival", ["--framework run-bob", "sweep@bob"])
-def test_name_shared_with_another_user_is_read_but_not_killed(lab, cli, rival):
-    if "@" in rival:
-        lab.principal = "bob"
-        lab.deploy(service("sweep"))
-    else:
-        lab.attach("other", "sweep", "bob")
-    lab.start()
-    assert lab.live("sweep") == "sweep-1/0"
-    with pytest.raises(Conflict, match=f"use 1 or {rival}"):
-        lab.victim("sweep")
-    assert cli("job", "cancel", "sweep").code == 0
+    assert cli("kill", "sweep").out.startswith("killing task sweep-1.")
 
 
 def test_status_says_that_an_index_was_preempted_while_it_waits_and_runs_again(lab, cli):

@@ -96,11 +96,12 @@ def test_after_takes_numbers_indices_and_job_names(cli, submit):
     ]
 
 
-def test_status_prefers_a_job_name_to_a_number(cli, submit):
+def test_status_prefers_a_number_to_a_job_name(cli, submit):
     submit()
     assert "1_3" in cli("job", "status", "1").out
     JobClient().apply({"name": "1", "type": "service", "command": "true"})
-    assert json.loads(cli("job", "status", "1", "--json").out)["type"] == "service"
+    assert "1_3" in cli("job", "status", "1").out
+    assert json.loads(cli("job", "status", "1@", "--json").out)["type"] == "service"
 
 
 def test_job_list_mentions_queued_submissions(cli, submit):

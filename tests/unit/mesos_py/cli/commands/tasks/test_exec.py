@@ -219,8 +219,8 @@ def test_exec_reports_an_unknown_or_ambiguous_task(master, cli):
 @pytest.mark.parametrize(
     ("args", "text"),
     [
-        (["web", "-i", "--", "sh"], "COMMAND: '-i': is not a program; options come before TASK"),
-        (["web", "--"], "COMMAND: '': must not be empty"),
+        (["web", "-i", "sh"], "put -- between the options and COMMAND (see mesos-py exec --help)"),
+        (["web", "--"], "Missing argument 'COMMAND...' (see mesos-py exec --help)"),
         (["-it", "web", "sh"], "--tty: True: cannot be used with -i: stdin is not a terminal"),
     ],
 )
