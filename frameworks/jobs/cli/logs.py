@@ -161,7 +161,7 @@ class JobLogs:
                 missing = f"the task history lacks {display.counted(count, 'instance')}"
                 gaps = [missing, *self._finder.gaps]
         for text in gaps:
-            self._printer.report(text)
+            self._printer.report(f"incomplete: {text}")
 
     def _title(self, task: LogTask) -> str:
         attempt = task.task_id.removeprefix(f"{self._job['task_prefix']}{self._run}.")

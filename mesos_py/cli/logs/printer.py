@@ -80,7 +80,7 @@ class Printer:
         # Report each message once, because stdout and stderr usually fail for the same reason.
         if text not in self._reported:
             self._reported.add(text)
-            say(f"incomplete: {text}")
+            say(text)
 
     def range_of(self, client: OperatorClient, log: Log) -> tuple[int, int | None]:
         """Return the offsets between which --tail or --bytes selects a file's present content."""
@@ -111,7 +111,7 @@ class Printer:
 
         def write(data: bytes | Gap) -> None:
             if isinstance(data, Gap):
-                self.report(f"{log.task.task_id}: {data.reason}")
+                self.report(f"{log.task.task_id}: {log.file} is incomplete: {data.reason}")
             else:
                 log.sink(data if log.title is None else lines.lines(data))
 
@@ -120,7 +120,7 @@ class Printer:
         except MesosPyError as error:
             if self.is_strict or isinstance(error, MasterUnreachable):
                 raise
-            write(Gap(error.message))
+            self.report(f"incomplete: {log.task.task_id}: {error.message}")
         log.sink(lines.end())
 
 

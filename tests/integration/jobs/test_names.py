@@ -1,5 +1,7 @@
 """The names of work in real commands, with two tenants on a secure cluster."""
 
+import json
+
 import pytest
 
 from tests.kit.security import SecureCluster
@@ -32,6 +34,8 @@ def test_results_of_an_ended_sweep_are_found_by_number_and_name(cli):
     assert cli("alice", "logs", "sweep") == "1_0 | 0\n1_1 | 1\n"
     assert "sweep@alice" in cli("admin", "logs", "sweep", code=1)
     assert "sweep@alice" not in cli("bob", "logs", "sweep", code=1)
+    task_id = json.loads(cli("alice", "tasks", "--all", "--json"))[0]["id"]
+    assert "no task has this id" in cli("bob", "logs", task_id, code=1)
     assert cli("admin", "logs", "sweep@alice", "-i", "1") == "1\n"
     assert "has ended" in cli("alice", "job", "exec", "3", "true", code=1)
     assert "succeeded" in cli("alice", "explain", "sweep")
