@@ -107,7 +107,6 @@ class JobScheduler:
         self._numbers = itertools.count(1)
         self._effects = Effects()
         self._received = False
-        self._contact_changes = 0
         self._timer_handlers: dict[str, Callable[[Framework, Link], None]] = {
             "declare": lambda framework, _: demand.declare(self.state, framework),
             "reconcile": lambda _, link: link.session.repeat_reconciliation(),
@@ -118,8 +117,8 @@ class JobScheduler:
 
     @property
     def changes(self) -> int:
-        """A number that grows whenever stored state, a submission or a task's contact changes."""
-        return self.state.journal.changes + self.state.ledger.changes + self._contact_changes
+        """A number that grows whenever stored state or a submission changes."""
+        return self.state.journal.changes + self.state.ledger.changes
 
     def read_clock(self) -> None:
         """Update the state's time. Call this before any input is handled."""
@@ -160,7 +159,6 @@ class JobScheduler:
             for task_id, job in framework.tasks.items():
                 if job.submission is not None and job.attempts[task_id].agent_id in changed:
                     s.ledger.touch(job.submission)
-                    self._contact_changes += 1
 
     def receive(self, stream: int, batch: Iterable[Event]) -> None:
         """Apply events from the master."""

@@ -23,6 +23,7 @@ from mesos_py.cli.output import discard_stdout, printable
 from mesos_py.config.types import duration_text
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.model.job_calls import AFTER, MAX_BATCH
+from mesos_py.model.run_states import RunState
 from mesos_py.model.stopping import DEFAULT_GRACE_S
 from mesos_py.output.copies import Copies
 from mesos_py.output.multiplexer import Multiplexer
@@ -265,7 +266,7 @@ class _Follower:
                 (self._warn if important else self._info)(text)
 
     async def _renew(self) -> None:
-        """Show the scheduler that this client is alive, and report the tasks that have their input."""
+        """Renew the run's lease, and report the tasks that have all of their input."""
         lease_s = self._options["failover_timeout_s"]
         interval_s = min(max((INPUT_LEASE_S if lease_s is None else lease_s) / 4, 1.0), 30.0)
         while True:
@@ -295,9 +296,14 @@ class _Follower:
             if tracker.has_waiting and (found := await self._explanation()).get("waits"):
                 text = "; ".join(await self._reasons(found))
                 if self.given_up is None and line.update(text, self._loop.time()):
-                    more = f" for {found['waiting']} more" * (tracker.instances > 1)
-                    self._info(f"waiting{more if found['waiting'] else ''}: {text}")
+                    self._info(f"{self._waiting_title(found['waiting'])}: {text}")
             await asyncio.sleep(_EXPLAIN_AGAIN_S)
+
+    def _waiting_title(self, queued: int) -> str:
+        if not queued:
+            return RunState.STARTING
+        state = self._tracker.queued_state
+        return f"{state} for {queued} more" if self._tracker.instances > 1 else state
 
     async def _reasons(self, found: Json) -> list[str]:
         job = {

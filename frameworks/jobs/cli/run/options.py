@@ -56,7 +56,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         type=str,
         metavar="[MODEL:]N",
         default=0,
-        help="GPUs per instance, such as 2 or a100:2. Each brings up to 4 CPUs and 16GB by default.",
+        help="GPUs per instance, such as 2 or a100:2. Each brings up to 4 CPUs and 16GB "
+        "by default.",
     ),
     click.option(
         "--resource",
@@ -150,7 +151,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         "--pausable/--no-pause",
         "pausable",
         default=None,
-        help="Let short work borrow CPUs. That slows the instances for at most 12 minutes per hour.  "
+        help="Let short work borrow CPUs. That slows the instances for at most 12 "
+        "minutes per hour.  "
         "[default: pausable, except for gangs, with -i, -t, --ports or --health-cmd, and with a "
         "--time-limit of 10m or less]",
     ),
@@ -206,7 +208,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         "volumes",
         multiple=True,
         metavar="SOURCE:TARGET[:ro]",
-        help="With --image: mount an agent path, a relative sandbox path or volume:NAME. Repeatable.",
+        help="With --image: mount an agent path, a relative sandbox path or "
+        "volume:NAME. Repeatable.",
     ),
     click.option(
         "--network",
@@ -235,8 +238,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
     click.option(
         "--rerun/--no-rerun",
         default=None,
-        help="Whether an instance runs again after a preemption, a drain or the loss of its agent.  "
-        "[default: rerun]",
+        help="Whether an instance runs again after a preemption, a drain or the loss of "
+        "its agent.  [default: rerun]",
     ),
     click.option(
         "--retry-delay",
@@ -254,15 +257,15 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         "--failover-timeout",
         "failover_timeout_s",
         type=DURATION,
-        help="Cancel the run once this command has been suspended or out of contact for this long.  "
-        "[default: never, or 10m while a task waits for the input of -i]",
+        help="Cancel the run once this command has been suspended or out of contact for "
+        "this long.  [default: never, or 10m while a task waits for the input of -i]",
     ),
     click.option(
         "--time-limit",
         "time_limit_s",
         type=TIME_LIMIT,
-        help="Stop an instance that has run this long, with code 124. Instances with a limit can use "
-        "resources that are booked for a later start. With 10m or less, they can borrow CPUs.",
+        help="Stop an instance that has run this long, with code 124. Instances with a limit can "
+        "use resources that are booked for a later start. With 10m or less, they can borrow CPUs.",
     ),
     click.option(
         "--kill-signal",

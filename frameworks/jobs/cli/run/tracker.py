@@ -13,6 +13,7 @@ from typing import NamedTuple
 from frameworks.jobs.protocol import Json
 from mesos_py.base.human_units import format_duration
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.model.run_states import RunState
 from mesos_py.wait_reasons import WaitingLine
 
 
@@ -28,7 +29,8 @@ class Task:
     ran: bool = False
     is_live: bool = True
     is_lending: bool = False
-    is_out_of_contact: bool = False
+    state: str = RunState.STARTING
+    outage: str = ""
 
 
 class Follow(NamedTuple):
@@ -61,6 +63,7 @@ class Tracker:
 
     Attributes:
         position: The number of ended tasks that have been applied.
+        queued_state: The state of the indices that have no task.
         last: The latest task that ran, by index.
         result: The run's `exit_code`, `state` and `message`, once it has ended.
         has_gaps: Whether the master has forgotten tasks before the client learned of them.
@@ -69,6 +72,7 @@ class Tracker:
     def __init__(self, name: str, instances: int, *, is_together: bool) -> None:
         self.instances, self._name, self._is_together = instances, name, is_together
         self.position, self.framework_id = 0, ""
+        self.queued_state: str = RunState.WAITING
         self.last: dict[int, Task] = {}
         self.result: Json | None = None
         self.has_gaps = self.has_success = False
@@ -107,15 +111,14 @@ class Tracker:
 
     def counts(self) -> Counter[str]:
         """Return the number of unfinished indices in each state."""
-        counts = Counter(waiting=max(0, self.unfinished - len(self._live)))
-        for task in self._live.values():
-            state = "running" if task.ran else "starting"
-            counts["out of contact" if task.is_out_of_contact else state] += 1
+        counts = Counter(task.state for task in self._live.values())
+        counts[self.queued_state] = max(0, self.unfinished - len(self._live))
         return counts
 
     def apply(self, reply: Json, now_s: float) -> list[Action]:
         """Apply a reply, and return the actions in the order in which to take them."""
         self.position, self.framework_id = reply["next"], reply["framework_id"]
+        self.queued_state = reply.get("queued_state", self.queued_state)
         actions: list[Action] = []
         if count := reply["forgotten"]:
             self.has_gaps = True
@@ -155,10 +158,11 @@ class Tracker:
             yield Follow(task, has_output=True)
         yield from self._warn(task, row, now_s)
 
-        if ("outage" in row) != task.is_out_of_contact:
-            task.is_out_of_contact = "outage" in row
-            text = row.get("outage", "continues, because its agent has returned")
-            yield Say(f"{task.title}: {text}", important=task.is_out_of_contact)
+        task.state = row["run_state"]
+        if (outage := row.get("outage", "")) != task.outage:
+            task.outage = outage
+            text = f"{task.state}: {outage}" if outage else "continues, as its agent has returned"
+            yield Say(f"{task.title}: {text}", important="is_unreachable" in row)
         if ("loan" in row) != task.is_lending:
             task.is_lending = "loan" in row
             total = format_duration(row.get("lent_s", 0.0))

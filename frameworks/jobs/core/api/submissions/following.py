@@ -15,13 +15,12 @@ from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.api.inputs import number_of, query_of
 from frameworks.jobs.core.api.submissions import queries
 from frameworks.jobs.core.api.views import Json
-from frameworks.jobs.core.control import outages
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.spec import JobSpec
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Ending, Submission
-from frameworks.jobs.core.submissions import exit_codes
+from frameworks.jobs.core.submissions import exit_codes, progress
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
 from mesos_py.model.sidecars import IN_SETUP
@@ -81,6 +80,8 @@ def changes(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
     if end < submission.next_ending:
         return reply
     reply["live"] = [_live(s, job, each) for each in live] if job else []
+    if job is not None:
+        reply["queued_state"] = progress.RunProgress(s, job, job.runs[RUN], live).queued_state
     if submission.end_s is not None:
         reply["result"] = {
             "exit_code": exit_codes.of_submission(submission),
@@ -103,6 +104,7 @@ def _live(s: State, job: Job, attempt: Attempt) -> Json:
         "agent_id": attempt.agent_id,
         "host": attempt.host,
         "ran": attempt.ran,
+        "run_state": progress.task_state(s, job, attempt),
     }
     notice, until_s = attempt.notice
     optional = {
@@ -111,7 +113,8 @@ def _live(s: State, job: Job, attempt: Attempt) -> Json:
         "lent_s": attempt.paused_s,
         "warning": attempt.warning,
         "notice": s.now.wall_s < until_s and attempt.is_up and notice,
-        "outage": attempt.lost_s and outages.reason(job, attempt),
+        "outage": progress.is_out_of_contact(s, attempt) and waits.absence(job, attempt),
+        "is_unreachable": bool(attempt.lost_s),
     }
     return view | {key: value for key, value in optional.items() if value}
 
