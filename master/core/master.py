@@ -404,6 +404,7 @@ class Master:
         started = seconds_of() if seconds_of is not None else 0.0
         # If the allocator raises, the cycle stays pending and is retried.
         c.allocation.not_before_s = now.monotonic_s + _RETRY_S
+        c.allocation.began_s = now.monotonic_s
         revocation.check_progress(c, now)
         earmarks.advance_touched(c, now)
         # The cycle must see the loans that the allocator chose before a transaction.

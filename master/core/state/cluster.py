@@ -135,6 +135,8 @@ class AllocationClock:
 
     wanted_since_s: float | None = None
     not_before_s: float = 0.0
+    # When the latest cycle began.
+    began_s: float = 0.0
     # When a due cycle was first postponed by an input backlog.
     postponed_s: float | None = None
     # When the shell last reported a backlog.
@@ -503,6 +505,10 @@ class Cluster:
             self.freed(agent_id, now)
             if (watcher := self.transactions.watchers.get(holder.framework_id)) is not None:
                 watcher.on_own_exit(agent_id)
+                if watcher.outlook.blocked:
+                    # The framework may refill the slot only after the next cycle. Count the window
+                    # from the previous cycle, so that cycles come no more often than otherwise.
+                    self.allocation.wanted_since_s = self.allocation.began_s
 
     def linger(self, agent_id: str, holder: Holder) -> None:
         """Keep an untracked task or executor charged until its agent reports that it exited."""

@@ -104,6 +104,8 @@ class Watcher:
     def set_outlook(self, outlook: Outlook) -> None:
         """Queue the allocator's latest decisions for sending, if they have changed."""
         if outlook is not self.outlook and outlook != self.outlook:
+            # Booked resources stay idle until the framework learns of them.
+            self.is_urgent |= bool(outlook.ready) and not self.outlook.ready
             self.outlook, self.outlook_due = outlook, True
 
     def restart_unless(self, settings: object) -> None:
