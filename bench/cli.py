@@ -54,6 +54,7 @@ BENCHES: Final = {
     "jobs": "bench.jobs",
     "marathon": "bench.jobs.marathon",
     "submissions": "bench.jobs.submissions",
+    "runs": "bench.jobs.runs",
     "services": "bench.services",
     "templates": "bench.jobs.templates",
     "mapreduce": "bench.mapreduce",
@@ -74,7 +75,7 @@ BENCHES: Final = {
 }
 # Option -> the benchmarks that read it.
 _READERS: Final = {
-    "master": ("scale", "commands", "throughput", "failover", "flow_latency"),
+    "master": ("scale", "commands", "runs", "throughput", "failover", "flow_latency"),
     "peer": ("failover", "scale"),
     "probes": ("scale",),
     "rate": ("scale",),
@@ -216,6 +217,7 @@ def main(
         extra = {
             "failover": (peer, tls, counts, runs, masters, only == "cold"),
             "commands": (masters,),
+            "runs": (masters,),
             "throughput": (masters,),
             "transactions": (front,),
             "flow": (front, dump),
