@@ -49,9 +49,9 @@ def waiting_for(gate):
     return f"echo started; until [ -e {gate} ]; do sleep 0.1; done"
 
 
-def test_run_with_shared_state_scheduling_launches_all_instances_without_offers(cluster):
+def test_run_launches_all_instances_without_offers(cluster):
     offers = cluster.metrics().get("master/offers_sent", 0)
-    args = "--scheduling", "shared", "-n", "6", "--ports", "1", "--host", "b", "--no-prefix"
+    args = "-n", "6", "--ports", "1", "--host", "b", "--no-prefix"
     ended = cluster.cli("run", *args, "echo $MESOS_PY_INSTANCE")
     assert (ended.code, sorted(ended.out.split())) == (0, [b"%d" % n for n in range(6)]), ended
     assert cluster.metrics().get("master/offers_sent", 0) == offers
@@ -69,22 +69,22 @@ def test_gang_waits_until_all_its_instances_fit(cluster, tmp_path):
     assert gang.read_text().count("ran") == 4
 
 
-def test_task_preempted_by_a_higher_precedence_task_is_rerun(cluster, tmp_path):
+def test_task_preempted_by_a_higher_priority_task_is_rerun(cluster, tmp_path):
     low, gate = tmp_path / "low", tmp_path / "gate"
     with background(cluster, low, "-n", "4", waiting_for(gate)) as process:
         until(lambda: low.read_text().count("started") == 4)
-        ended = cluster.cli("run", "--precedence", "5", "echo urgent")
+        ended = cluster.cli("run", "--priority", "5", "echo urgent")
         assert (ended.code, ended.out) == (0, b"urgent\n"), ended
         until(lambda: low.read_text().count("started") == 5)
         gate.touch()
         assert process.wait(LIMIT_S) == 0
-    assert "with precedence 5" in low.read_text()
+    assert "priority 5" in low.read_text()
 
 
-def test_task_precedence_above_the_limit_is_a_usage_error(cluster):
-    ended = cluster.cli("run", "--precedence", "1001", "true")
+def test_task_priority_above_the_limit_is_a_usage_error(cluster):
+    ended = cluster.cli("run", "--priority", "1001", "true")
     assert ended.code == 2
-    assert "--precedence: 1001" in ended.err
+    assert "--priority: 1001" in ended.err
 
 
 @pytest.mark.parametrize("transport", transports.TRANSPORTS)

@@ -63,7 +63,7 @@ def test_entry_points_select_a_model_or_a_slice_and_get_usable_memory(server):
     show = "echo $MESOS_PY_DEVICES_GPUS $MESOS_TASK_MEM"
     whole = f"{server.gpus.uuids[1]} 2048\n"
     assert server.cli("run", "--gpus", "a100:1", show) == whole
-    assert server.cli("run", "--gpus", "t4:1", "--scheduling", "shared", show) == "0 2048\n"
+    assert server.cli("run", "--gpus", "t4:1", show) == "0 2048\n"
     assert server.cli("run", "--gpus", "1g.10gb:1", show) == "MIG-3-0 2048\n"
     assert parse_probe(server.cli("run", "--gpus", "a100:2", server.gpus.probe)).usable == (1, 2)
     assert server.cli("flow", "run", "--gpus", "a100:1", show) == whole
