@@ -120,7 +120,7 @@ class MasterFlags(
         "on",
         kind=config.choice("on", "off"),
         group="Jobs",
-        help="Whether the leader runs the job scheduler, a child process that starts on first use",
+        help="Whether to run the job scheduler, a child process that `run` and all jobs need",
     )
     notifications: Path | None = flag(
         None,

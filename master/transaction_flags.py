@@ -72,7 +72,7 @@ class TransactionFlags:
         kind=config.duration_s,
         check=between(0, 60),
         group=_GROUP,
-        help="Minimum time between updates of the cell state",
+        help="Minimum time between updates of the cell state, unless the watcher's own task ends",
     )
 
 
