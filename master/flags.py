@@ -402,6 +402,7 @@ def options_of(flags: MasterFlags, *, durable: bool) -> Options:
         revocation_kill_grace_s=flags.revocation_kill_grace_s,
         max_kill_grace_s=flags.max_kill_grace_s,
         filter_gpu_resources=flags.filter_gpu_resources,
+        short_max_s=flags.short_task_max_duration_s if flags.short_task_share else 0.0,
         heartbeat_s=flags.heartbeat_s,
         max_standbys=flags.max_standbys_per_framework,
         standby_hold_s=flags.standby_hold_s,

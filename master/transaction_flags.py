@@ -72,7 +72,7 @@ class TransactionFlags:
         kind=config.duration_s,
         check=between(0, 60),
         group=_GROUP,
-        help="Minimum time between updates of the cell state, unless the watcher's own task ends",
+        help="Minimum time between updates of the cell state, except for a watcher's own work",
     )
 
 

@@ -77,9 +77,14 @@ class Allowance(NamedTuple):
         return self.shared + self.own if self.own else self.shared
 
 
-def rules_for(work: Work) -> frozenset[Rule]:
+def rules_for(work: Work, accounts: Headroom) -> frozenset[Rule]:
     """Return the rules that bind some work. An exemption from a rule belongs here."""
-    return _RULES[work.stage] - {Rule.GUARANTEE} if work.is_guest else _RULES[work.stage]
+    rules = _RULES[work.stage] - {Rule.GUARANTEE} if work.is_guest else _RULES[work.stage]
+    # Offers reach the short-task share in a stage of their own, and transactions by a time limit.
+    if accounts.options.short_share and work.stage in ("claim", "pass"):
+        is_short = work.ends_s <= accounts.now_s + accounts.options.short_max_s
+        return rules - {Rule.SHORT_SHARE} if is_short else rules
+    return rules
 
 
 def allowance(
@@ -111,7 +116,7 @@ class _Question:
         self.agent = agent
         self.contender = work.contender
         self.is_claim = work.stage == "claim"
-        self.rules = rules_for(work)
+        self.rules = rules_for(work, accounts)
         self.cuts: list[Reason] = []
 
     # --- Answers ---------------------------------------------------------------------------------

@@ -150,7 +150,8 @@ class Gate:
         )
         if self._is_restricted:
             self._headroom.calendar.use(agent_id, amounts, self.is_open)
-            self._headroom.assume(self.contender.pair, self._agents[agent_id], amounts)
+            short = self._ends_s <= self._now_s + self._headroom.options.short_max_s
+            self._headroom.assume(self.contender.pair, self._agents[agent_id], amounts, short=short)
             if self._is_guest():
                 self._headroom.count_guest(self.contender.role, self._agents[agent_id], amounts)
 

@@ -8,7 +8,15 @@ from master.core.offers import operation_status, resource_operations
 from master.core.state import encoded_events
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
-from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
+from master.core.state.records import (
+    Agent,
+    Executor,
+    Framework,
+    Task,
+    cost_of,
+    extras_of,
+    time_limit_s,
+)
 from master.core.validation import group_checks, volume_checks
 from master.core.validation.task_checks import check_chargeable, check_task, executor_resources
 from mesos_py.base.clock import Now
@@ -80,6 +88,8 @@ class LaunchPlan:
     _group_bytes = 0
     # Whether the tasks use the short-task share.
     short = False
+    # In a transaction, the longest time limit with which a task uses the short-task share.
+    short_max_s = 0.0
     # Resources named by all operations, including rejected ones.
     _resource_count = 0
     # Usage against per-agent limits, including this plan; computed lazily.
@@ -240,6 +250,8 @@ class LaunchPlan:
         if self.max_task_s is not None:
             task.short, basic = self.short, False
             self._limit_time(info, self.max_task_s)
+        elif self.short_max_s and not (executor and executor.resources):
+            task.short = time_limit_s(info) <= self.short_max_s
         if user or self.precedence or not basic:
             set_precedence(info, self.precedence)
             task.revocation_cost, task.extras = cost_of(info), extras_of(info, user)

@@ -89,6 +89,8 @@ class Options:
     revocation_kill_grace_s: float = 30.0
     # Whether agents with GPUs are only for frameworks with the GPU_RESOURCES capability.
     filter_gpu_resources: bool = True
+    # The longest time limit of a task on the short-task share, or 0 if there is no such share.
+    short_max_s: float = 0.0
     refuse_s: float = 5.0
     max_refuse_s: float = 365 * 86400.0
     heartbeat_s: float = 15.0

@@ -259,6 +259,7 @@ def _launch(c: Cluster, pending: PendingCommit, earmarks: list[Earmark], now: No
     for earmark in earmarks:
         agent, held = c.agents[earmark.agent_id], _held(c, earmark)
         plan = LaunchPlan(framework, agent, pending.role, held, precedence=pending.precedence)
+        plan.short_max_s = c.options.short_max_s
         try:
             # Executors and task IDs may have changed during the wait.
             for task_id, (info, _) in earmark.tasks.items():

@@ -114,6 +114,7 @@ class Planner:
             c.ledger.free(agent_id),
             precedence=self._call.precedence,
         )
+        plan.short_max_s = c.options.short_max_s
         claims = self.agents[agent_id] = AgentClaims(plan, blocked)
         claims.overdraft = _cpus(c.ledger.overdrawn(agent_id))
         return claims

@@ -48,6 +48,17 @@ def test_capacity_for_short_tasks_is_offered_separately_with_an_enforced_time_li
         assert framework.states("long")[-1] == "RUNNING"
 
 
+def test_run_with_a_short_time_limit_starts_while_long_tasks_fill_their_share(tmp_path):
+    with Cluster(tmp_path, short_task_share="50%") as cluster:
+        cluster.start_agent("a", "cpus:2;mem:512;disk:0")
+        long = ["--detach", "--name", "long", "--no-pause", "-n", "2", "sleep 600"]
+        assert cluster.cli("run", *long).code == 0
+        cluster.wait_until(lambda: len(cluster.operator.tasks()) == 1)
+        ended = cluster.cli("run", "-n", "2", "--no-prefix", "--time-limit", "40s", "echo short")
+        assert (ended.code, ended.out) == (0, b"short\nshort\n"), ended
+        assert [task.name for task in cluster.operator.tasks() if not task.short] == ["long.0"]
+
+
 @pytest.mark.extended
 def test_run_avoids_time_limited_offers_for_a_command_of_unknown_duration(cluster):
     ended = cluster.cli("run", "-n", "2", "--cpus", "1", "--timeout", "40s", "sleep 2; echo done")
