@@ -46,7 +46,9 @@ class Explainer:
         # A job's need has the job's name.
         decisions = [each for each in findings if isinstance(each, Decision) and each.need]
         if own := [each for each in decisions if each.need == job["name"]]:
-            return [_for_job_files(each) for each in own[:_MAX_REASONS]]
+            return [
+                each if job["submission"] else _for_job_files(each) for each in own[:_MAX_REASONS]
+            ]
         # Prefer what the job itself lacks. If it can never fit, advice for other jobs misleads.
         if misfits := [each for each in findings if each.startswith(f"{job['name']!r} needs ")]:
             return misfits[:1]

@@ -117,7 +117,8 @@ class JobLogs:
             asyncio.run(self._follow(offsets))
         self._check_coverage()
         if (run := self._stored_run()) and run["state"] in ("failed", "stopped"):
-            say(display.with_message(f"note: run {self._run} {run['state']}", run))
+            what = f"submission {job['submission']}" if job["submission"] else f"run {self._run}"
+            say(display.with_message(f"note: {what} {run['state']}", run))
             if run["failed"] and "stderr" not in self._printer.sinks:
                 say("note: --stderr shows the error output")
         return self._printer.code

@@ -308,12 +308,15 @@ class _Follower:
     async def _reasons(self, found: Json) -> list[str]:
         job = {
             "name": self._submitted.job,
+            "submission": self._submitted.number,
             "waits": found["waits"],
             "blocked": found["asks_master"] is not None,
             "framework_ids": [found["asks_master"]],
         }
         explained = await self._explainer.call(lambda client: Explainer(client).explained(job))
-        return [each["reason"] for each in explained["waits"]]
+        # The master knows the run only by the name of its job, which has a suffix.
+        names = repr(self._submitted.job), repr(self._submitted.fields["name"])
+        return [each["reason"].replace(*names) for each in explained["waits"]]
 
     async def _refuse_oversized_gang(self) -> None:
         """Cancel a gang that would not fit on the idle cluster, instead of waiting forever."""

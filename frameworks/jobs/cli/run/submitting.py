@@ -200,7 +200,7 @@ def _announce(submitted: Submitted, options: dict[str, Any]) -> None:
     say(f"submission {(number := submitted.number)}")
     for text in submitted.notes:
         say(text)
-    say(f"see `mesos-py job status {number}` and `mesos-py job logs -f {number}`")
+    say(f"see `mesos-py job status {number}` and `mesos-py logs -f {number}`")
 
 
 def _without_room(plan: Json, limit_s: float | None) -> str:
