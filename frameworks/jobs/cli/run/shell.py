@@ -116,7 +116,8 @@ def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
     if given["image"]:
         options["containerizer"] = "runc"
     elif given["chdir"] is not None:
-        top, _, rest = options.pop("chdir").partition("/")
+        options["chdir"] = None
+        top, _, rest = given["chdir"].partition("/")
         directory = as_path("--chdir", f"./{rest}" if top == "~" else given["chdir"])
         # A missing directory ends a new shell, but not a later `exec`, which has another $0.
         change = "cd; " * (top == "~") + 'cd -- "$1" || [ "$0" = sh ] || exit 126'
