@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import time
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from frameworks.jobs.protocol import Json
@@ -37,24 +38,32 @@ class Explainer:
         return job | {"waits": [*job["waits"], *added]}
 
     def _ask(self, job: Json) -> list[str]:
-        findings: list[str] = []
-        for framework_id in job["framework_ids"]:
-            # Ignore errors. The user may lack permission for explanations, and the status is useful
-            # without them.
-            with contextlib.suppress(MesosPyError):
-                findings += self._client.explain(framework_id)
-        # A job's need has the job's name.
-        decisions = [each for each in findings if isinstance(each, Decision) and each.need]
-        if own := [each for each in decisions if each.need == job["name"]]:
-            return [
-                each if job["submission"] else _for_job_files(each) for each in own[:_MAX_REASONS]
-            ]
-        # Prefer what the job itself lacks. If it can never fit, advice for other jobs misleads.
-        if misfits := [each for each in findings if each.startswith(f"{job['name']!r} needs ")]:
-            return misfits[:1]
+        findings = findings_of(self._client, job["framework_ids"])
+        if own := about_job(findings, job["name"]):
+            return own if job["submission"] else list(map(_for_job_files, own))
         # The master explains only a framework's first few waiting jobs, so fall back to the first
         # job that it explains.
+        decisions = [each for each in findings if isinstance(each, Decision) and each.need]
         return [f"earlier jobs of the same owner wait too; the first: {e}" for e in decisions[:1]]
+
+
+def findings_of(client: Connection, framework_ids: Iterable[str]) -> list[str]:
+    """Return the master's explanations for some frameworks."""
+    findings: list[str] = []
+    for framework_id in framework_ids:
+        # Ignore errors. The user may lack permission for explanations, and the status is useful
+        # without them.
+        with contextlib.suppress(MesosPyError):
+            findings += client.explain(framework_id)
+    return findings
+
+
+def about_job(findings: Sequence[str], name: str) -> list[str]:
+    """Return the findings that say why one job waits."""
+    # A job's need has the job's name.
+    decisions = [each for each in findings if isinstance(each, Decision) and each.need == name]
+    misfits = [each for each in findings if each.startswith(f"{name!r} needs ")]
+    return [*decisions[:_MAX_REASONS]] or misfits[:1]
 
 
 def _for_job_files(finding: str) -> str:

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from frameworks.jobs.cli.explaining import Explainer
+from frameworks.jobs.cli.explaining import about_job, findings_of
 from frameworks.jobs.cli.run import fields
 from frameworks.jobs.cli.run.calls import Caller
 from frameworks.jobs.cli.run.stdin import StdinForwarder
@@ -306,17 +306,17 @@ class _Follower:
         return f"{state} for {queued} more" if self._tracker.instances > 1 else state
 
     async def _reasons(self, found: Json) -> list[str]:
-        job = {
-            "name": self._submitted.job,
-            "submission": self._submitted.number,
-            "waits": found["waits"],
-            "blocked": found["asks_master"] is not None,
-            "framework_ids": [found["asks_master"]],
-        }
-        explained = await self._explainer.call(lambda client: Explainer(client).explained(job))
+        """Return the master's reasons, which are the more precise, or else the job scheduler's."""
+        job, framework_id = self._submitted.job, found["asks_master"]
+        reasons: list[str] = []
+        if framework_id is not None:
+            findings = await self._explainer.call(
+                lambda client: findings_of(client, [framework_id])
+            )
+            reasons = about_job(findings, job)
         # The master knows the run only by the name of its job, which has a suffix.
-        names = repr(self._submitted.job), repr(self._submitted.fields["name"])
-        return [each["reason"].replace(*names) for each in explained["waits"]]
+        names = repr(job), repr(self._submitted.fields["name"])
+        return [each.replace(*names) for each in reasons or (e["reason"] for e in found["waits"])]
 
     async def _refuse_oversized_gang(self) -> None:
         """Cancel a gang that would not fit on the idle cluster, instead of waiting forever."""
