@@ -270,11 +270,12 @@ class Cluster:
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             try:
+                pid = int(process.name)
                 here = process.joinpath("cwd").readlink().is_relative_to(self.directory)
-            except OSError:
+                if here and pid not in daemons and not _is_job_scheduler(pid, daemons):
+                    found.append(pid)
+            except OSError, psutil.Error:
                 continue
-            if here and int(process.name) not in daemons:
-                found.append(int(process.name))
         return found
 
     # ---- Daemons ---------------------------------------------------------
@@ -407,3 +408,9 @@ class Cluster:
         else:
             ended = run_command(argv, self.directory, env, LIMIT_S)
         return Ended(ended.returncode, ended.stdout, ended.stderr)
+
+
+def _is_job_scheduler(pid: int, daemons: set[int]) -> bool:
+    """Return whether a process is the job scheduler of a master that is still running."""
+    process = psutil.Process(pid)
+    return process.cmdline()[-2:] == ["-m", "master.jobs"] and process.ppid() in daemons

@@ -66,7 +66,8 @@ def test_run_survives_a_master_restart_without_losing_output(cluster, tmp_path):
         assert (run.returncode, out) == (5, b"two\n"), err
         assert b"lost the master" in err
         out, err = follow.communicate(timeout=LIMIT_S)
-        assert (follow.returncode, out, err) == (0, b"two\n", b"")
+        note = b"mesos-py logs: note: submission 1 failed: index 0: Command exited with status 5"
+        assert (follow.returncode, out, err) == (0, b"two\n", note + b" (on a)\n")
     finally:
         for process in (run, follow):
             if process is not None and process.poll() is None:

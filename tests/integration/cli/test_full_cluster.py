@@ -63,4 +63,4 @@ def test_flow_scheduler_queue_gets_its_share_of_a_full_cluster(cluster, tmp_path
 
 def test_gang_larger_than_the_cluster_exits_with_an_error(idle_cluster):
     ended = idle_cluster.cli("run", "--gang", "-n", str(CPUS + 1), "true")
-    assert (ended.code, f"have room for {CPUS} when empty" in ended.err) == (4, True), ended.err
+    assert (ended.code, f"{CPUS} of the gang's" in ended.err) == (4, True), ended.err

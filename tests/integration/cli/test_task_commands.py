@@ -231,7 +231,8 @@ def test_explain_finds_a_waiting_task_by_name_and_gives_the_reason(cluster):
     run.stderr.readline()
     (row,) = cluster.json("explain", "giant")
     assert "largest agent has 512" in row["findings"][0]
-    assert [request["name"] for request in row["requests"]] == ["giant"]
+    (submission,) = cluster.json("job", "submissions", "--name", "giant")["submissions"]
+    assert [request["name"] for request in row["requests"]] == [submission["job"]]
     run.terminate()
     run.communicate(timeout=LIMIT_S)
 

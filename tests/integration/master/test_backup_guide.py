@@ -95,6 +95,7 @@ def test_agent_from_a_restored_copy_does_not_freeze_production(tmp_path):
         until(lambda: "suspect registry" in cluster.master.log, LIMIT_S)
         cluster.restart_master()
         own.resume()
+        until(lambda: "no longer suspect" in cluster.master.log, LIMIT_S)
         assert run(cluster, "mesos-py run echo launched") == "launched\n"
 
 

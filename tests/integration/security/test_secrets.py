@@ -156,9 +156,10 @@ def test_secrets_are_in_no_listing_log_or_argument_list(world):
             assert not reveals(path.read_bytes())
     files = [each for each in cluster.directory.rglob("*") if each.is_file()]
     holders = {each.resolve() for each in files if reveals(each.read_bytes())}
-    checkpoints = {each for each in holders if each.name.startswith("checkpoint.sqlite")}
-    assert {each.stat().st_mode & 0o777 for each in checkpoints} == {0o600}
-    assert {each.relative_to(world.agent.work_dir).parts[0] for each in holders - checkpoints} == {
+    # The registry has the secrets of `run`, with which the job scheduler starts its tasks.
+    databases = {e for e in holders if e.name.startswith(("checkpoint.sqlite", "registry.sqlite"))}
+    assert {each.stat().st_mode & 0o777 for each in databases} == {0o600}
+    assert {each.relative_to(world.agent.work_dir).parts[0] for each in holders - databases} == {
         "secrets"
     }
 
