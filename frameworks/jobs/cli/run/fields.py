@@ -90,6 +90,11 @@ def request_of(options: Options) -> Json:
     job |= {key: options[key] for key in _SWITCHES if options[key] is not None}
     if "retry_delay" in job and "retries" not in job:
         raise InvalidValue("--retry-delay", options["retry_delay_s"], "requires --retry")
+    if (notice := options["time_limit_notice"]) is not None:
+        from mesos_py.model.stopping import parse_notice
+
+        # The scheduler's error would name its field `timeout`, which is not the option --timeout.
+        parse_notice("--time-limit-notice", notice, "--time-limit", options["time_limit_s"])
     if "" in options["hosts"]:
         raise InvalidValue("--host", "", "must not be empty")
 
