@@ -184,6 +184,8 @@ def _warnings(reply: Json, *, is_attached: bool) -> Iterator[str]:
         if about.get(text) == "expand_variables":
             if field.startswith("command"):
                 yield "only a shell expands variables; to use one, quote COMMAND as one argument"
+        elif about.get(text) == "kill_grace":
+            yield fields.flag_of("kill_grace") + text.removeprefix("kill_grace")
         # An attached run reports it if the master does forget it.
         elif about.get(text) != "master" or not is_attached:
             yield fields.flag_of(field) + colon + rest
