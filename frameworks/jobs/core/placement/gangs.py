@@ -99,6 +99,12 @@ def _take_members(placer: Placer, spec: JobSpec, seed: str) -> list[tuple[CellAg
     """Place members until one does not fit, and return them in rank order."""
     is_packed = not (spec.task.volumes or spec.spread)
     order = deque(placer.gang_order() if is_packed else ())
+    if spec.task.gang and spec.task.ports:
+        # Start with an agent on which the leader's extra port does not displace a member.
+        spare = next((each for each in order if placer.has_spare_port(each, spec.instances)), None)
+        if spare is not None:
+            order.remove(spare)
+            order.appendleft(spare)
     members: list[tuple[CellAgent, Claim]] = []
     for slot in map(Slot, range(spec.instances)):
         while order and not placer.can_take(order[0], Slot(1)):

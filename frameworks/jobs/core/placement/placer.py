@@ -171,6 +171,12 @@ class Placer:
             fit=lambda agent: best_fit(self._room.free(agent)),
         )
 
+    def has_spare_port(self, agent: CellAgent, members: int) -> bool:
+        """Return whether a port is left once the agent has as many of `members` as fit there."""
+        free = ranges.count(usable(self._room.free(agent)).ranges.get("ports", ()))
+        each = len(self._task.ports)
+        return free > each * min(members, self.slots(agent), free // max(1, each))
+
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance's resources from an agent. `seed` randomizes the choice of ports."""
         task, free = self._task, self._room.free(agent)
