@@ -30,7 +30,10 @@ def keep_in_group(want: Want, run: Run, room: Room) -> None:
     group = room.view.agents.keys() - others
     # An agent on which the member has failed is still better than waiting forever.
     want.slots = [
-        slot._replace(avoid=frozenset(others if group <= slot.avoid else others | slot.avoid))
+        slot._replace(
+            avoid=frozenset(others if group <= slot.avoid else others | slot.avoid),
+            same=(gang.same, run.same_value),
+        )
         for slot in want.slots
     ]
 

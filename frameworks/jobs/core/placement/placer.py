@@ -19,6 +19,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.builders.volumes import volume_at, volumes_in
 from mesos_py.cell.view import CellAgent
+from mesos_py.constraints import host_of
 from mesos_py.model.packing import joins_long_tasks
 from mesos_py.resources import Resources, dynamic_ports, ranges
 from mesos_py.resources.usable import take_any, usable
@@ -370,6 +371,8 @@ class Placer:
 
 def _excluded(agent: CellAgent, slot: Slot) -> str:
     if agent.id in slot.avoid:
+        if slot.same and host_of(agent.info).value_of(slot.same[0]) != slot.same[1]:
+            return f"the gang stays on {slot.same[0]} {slot.same[1]!r}"
         return "earlier attempts failed there"
     if agent.id == slot.leaves:
         return "the instance has to leave it"

@@ -522,6 +522,8 @@ class Slot(NamedTuple):
     up_until_s: float = -math.inf
     # If the instance is being moved, the ID of its current agent, which placement must not choose.
     leaves: str = ""
+    # For a member that rejoins its gang, the attribute in `gang.same` and the gang's value of it.
+    same: tuple[str, str] | None = None
 
 
 @dataclass(slots=True)
