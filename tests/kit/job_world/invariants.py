@@ -32,7 +32,9 @@ class Rules:
 
     def __init__(self, job):
         self.job = job
-        ports, update = job.get("ports", ()), job.get("update", {})
+        # The `ports` of a batch job are only a count, and are not endpoints.
+        ports = () if job["type"] == "batch" else job.get("ports", ())
+        update = job.get("update", {})
         exclusive = bool(
             job.get("max_per")
             or job.get("volume")
@@ -228,7 +230,8 @@ class Invariants(Unchecked):
             self._check(counts.total() <= limit, "surge", job["name"], counts, "exceeds", limit)
 
     def _check_endpoints(self, listed):
-        ready = {key for key, (_, task) in self._tasks.items() if task["ready"] and task["ports"]}
+        served = {key: task for key, (job, task) in self._tasks.items() if job["type"] != "batch"}
+        ready = {key for key, task in served.items() if task["ready"] and task["ports"]}
         self._check(listed == ready, "endpoints", listed ^ ready)
         for task_id in listed - self._listed:
             process = self._world.processes.get(task_id)
@@ -292,14 +295,20 @@ class Invariants(Unchecked):
             self._check(len(peers) <= rules.job.get("parallel", len(peers)), "parallel", task_id)
 
     def _check_gang(self, commit):
-        """Check that a gang is claimed whole, and only after its earlier members have ended."""
+        """Check that a gang is claimed whole, and only after its earlier members have ended.
+
+        The members of an independent gang may be claimed separately once one has been launched.
+        """
         ids = [claim.task.task_id.value for claim in commit.claims]
         job, task = self._tasks[ids[0]]
         definition = self._rules_of(job, task["version"]).job
         if not (gang := definition.get("gang")):
             return
-        self._check(commit.gang and len(ids) == definition.get("instances", 1), "gang", ids)
         prefix = f"{job['task_prefix']}{task['run']}."
+        has_begun = any(each.startswith(prefix) for each in self._world.processes)
+        if gang is not True and gang.get("independent") and has_begun:
+            return
+        self._check(commit.gang and len(ids) == definition.get("instances", 1), "gang", ids)
         earlier = {p.task_id for p in self._world.alive() if p.task_id.startswith(prefix)}
         self._check(earlier <= self._lost, "gang", ids, "would run beside", earlier)
         most = max(Counter(claim.task.agent_id.value for claim in commit.claims).values())
