@@ -1,6 +1,6 @@
 """Long polls under a manual clock."""
 
-from frameworks.jobs.service.polls import INTERVAL_S, LongPolls
+from frameworks.jobs.service.polls import BURST, INTERVAL_S, LongPolls
 from mesos_py.base.clock import Now
 from mesos_py.model.job_requests import LONG_POLL_S, content_of, make_request
 from mesos_py.v1.jobs_pb2 import Input
@@ -44,13 +44,13 @@ def test_equal_polls_share_a_reply_only_within_a_principal():
     assert scene.polls.next_s() is None
 
 
-def test_poll_is_recomputed_at_most_20_times_a_second():
+def test_poll_is_recomputed_at_most_20_times_a_second_after_its_burst():
     scene = Scene()
     scene.poll(1)
     for _ in range(1000):
         scene.now_s += 0.001
         assert scene.change("a") == []
-    assert scene.computed <= 21
+    assert scene.computed <= 21 + BURST
     assert scene.polls.next_s() <= scene.now_s + INTERVAL_S
 
 
@@ -76,3 +76,13 @@ def test_poll_with_a_job_token_does_not_share_the_reply_of_its_owner():
     for number, scope in enumerate((None, 1, 2)):
         assert scene.poll(number, scope=scope)
     assert scene.change("b") == [[0], [1], [2]]
+
+
+def test_only_a_burst_of_changes_is_reported_at_once_even_to_new_polls():
+    scene, reported = Scene(), []
+    for number in range(BURST + 2):
+        scene.poll(number, after=scene.revision)
+        reported += scene.change(str(number))
+        scene.change(str(number))
+    assert reported == [[number] for number in range(BURST + 1)]
+    assert 0 < scene.polls.next_s() < 2 * INTERVAL_S
