@@ -10,6 +10,7 @@ from agent.core.state import effects
 from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Exit, Progress
+from agent.core.tasks import images
 from agent.core.tasks.environment import command_variables
 from agent.templates.rendering import render_all
 from mesos_py.base.consumption import Consumption
@@ -153,7 +154,7 @@ class Host:
         return self.uuid().hex()
 
     def _boot(self):
-        provided = frozenset({"docker", "networks"})
+        provided = frozenset({"docker", "networks", "rlimits", images.FEATURE})
         settings = Settings("/agent", "", boot_id=self.container_id(), provided=provided)
         self._core = AgentCore(settings, self._info, self, _Volumes())
         records = [Record(kind, key, data) for (kind, key), data in self._checkpoint.items()]

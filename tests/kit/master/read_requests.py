@@ -69,9 +69,12 @@ def console_query(page, subjects):
 
 def job_reads(subjects):
     """Yield the route, path and query of each read of the jobs API."""
+    queries = {
+        RESOLVE_PATH: {"name": subjects.job},
+        "/submissions/tasks": {"number": subjects.submission, "explain": ""},
+    }
     for route in READ_PATHS:
-        query = {"name": subjects.job} if route == RESOLVE_PATH else {}
-        yield route, route.format(name=subjects.job), query
+        yield route, route.format(name=subjects.job), queries.get(route, {})
 
 
 def marathon_reads(adapter, subjects):

@@ -34,6 +34,8 @@ class Scenario:
     def submit(self):
         pick = self.random.choice
         fields = pick([{}, {}, {"gang": True}, {"parallel": 1}, {"max_failures": 2}])
+        extra = pick([{}, {"ports": 2}, {"pipe": True, "health": {"command": "up"}}])
+        limits = pick([{}, {}, {"attach": {}}, {"attach": {"lease": "9s"}}, {"cancel_after": "9s"}])
         instances = pick([1, 2] if "gang" in fields else [1, 3, 6])
         after = []
         if self.counts and pick([0, 0, 1]):
@@ -41,12 +43,13 @@ class Scenario:
             after = [{"number": parent, "outcome": pick(list(OUTCOMES)), "index": pick([None, 0])}]
         number = self.world.submit(
             f"run_s={pick([0.2, 3, 8])} code={pick([0, 0, 1])} stop_s={pick([0.1, 2])}",
-            {"credential": True, "secrets": {"files": {"f": pick("AB") * 400}}},
+            {"credential": True, "secrets": {"files": {"f": pick("AB") * 400}}, **limits},
             after,
             instances=instances,
             secret_files={"f": "f"},
             delete_after=pick(["1s", "100s"]),
             **fields,
+            **extra,
         )
         assert number == 1 + sum(self.counts.values())
         self.counts[number], self.after[number] = 1 if "gang" in fields else instances, after
