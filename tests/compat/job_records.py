@@ -86,9 +86,29 @@ def _busy_world():
         job = {"command": "run_s=12 gpu=80", "gpus": "a100:1", "cpus": 0.1, "instances": 2}
         world.request("POST", "/submissions", {"job": job | {"gang": {}}, "job_name": "trained"})
         world.run_for(15)
+    if FORMAT >= 14:
+        _add_attached_runs(world)
     if FORMAT >= 13:
         _add_reloading_service(world)
     return world
+
+
+def _add_attached_runs(world):
+    """Add runs with a deadline, a lease, input, endings, a lost attempt and both kinds of gang."""
+    world.principal = "ann"
+    lost, _ = (world.add_host(2, row="r") for _ in range(2))
+    job = {"command": "run_s=1000", "cpus": 0.1, "mem": 32, "require": {"row": "r"}, "instances": 2}
+    job |= {"ports": 1, "health": {"tcp": True}, "pipe": True, "retry_delay": "1m"}
+    job |= {"retries": 2, "replace_after": "1s", "spread": "hostname"}
+    attach = {"stdin": True, "tty": [24, 80], "lease": "1h"}
+    for name, gang in (("followed", {"independent": True, "same": "row"}), ("ranked", True)):
+        body = {"job": job | {"gang": gang}, "job_name": name, "cancel_after": "2h"}
+        number = world.request("POST", "/submissions", body | {"attach": attach})["number"]
+        world.run_for(1)
+        fed = [each.task_id for each in world.alive(name)]
+        world.request("POST", f"/submissions/{number}:renew", {"fed": fed})
+    lost.partition()
+    world.run_for(30)
 
 
 def _add_reloading_service(world):
