@@ -169,3 +169,20 @@ async def test_outage_of_many_agents_gives_one_warning(world, monkeypatch):
     world.read_output = read_output
     await asyncio.gather(*(world.parts(name, known=False) for name in "abcd"))
     assert len(world.warnings) == 1
+
+
+async def test_read_timeout_of_a_cut_off_client_restarts_when_the_task_ends(world, monkeypatch):
+    loop, skipped_s = asyncio.get_running_loop(), [0.0]
+    monkeypatch.setattr(loop, "time", lambda time=loop.time: time() + skipped_s[0])
+
+    def outage():
+        yield Unavailable("cut off")
+        skipped_s[0] += 10 * multiplexer.RECONNECT_TIMEOUT_S
+        yield Unavailable("cut off")
+        world.live.clear()
+        yield Unavailable("cut off")
+
+    world.live.add("t")
+    world.write("t", b"all of it")
+    world.errors = outage()
+    assert await world.parts("t") == [b"all of it"]

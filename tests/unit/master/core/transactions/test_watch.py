@@ -156,3 +156,18 @@ def test_launch_withdraws_the_bookings_on_its_agent_until_the_next_cycle():
 
     assert f.replica.view().outlook == Outlook({"web": {b.id: 1}}, frozenset({"web"}))
     assert f.view().outlook == outlook
+
+
+def test_only_the_owner_of_an_ended_task_learns_of_its_slot_before_the_interval():
+    world = World()
+    a, f, other = world.agent(), SharedFramework(world), SharedFramework(world)
+    other.view()
+    f.view()
+    f.commit(f.claim("t", a))
+    world.advance(0)
+    assert (len(f.receive()), len(other.receive())) == (1, 1)
+
+    a.report("t", TASK_FINISHED, f)
+    world.advance(0)
+    assert (len(f.receive()), len(other.receive())) == (1, 0)
+    assert f.replica.view().agents[a.id].free == other.view().agents[a.id].free
