@@ -11,6 +11,9 @@ from agent.flags import AgentFlags
 from frameworks.common.spark_types import MEBIBYTES
 from frameworks.flow.cli import documents
 from frameworks.flow.core.jobs import parse_job
+from frameworks.jobs.cli.run.fields import request_of
+from frameworks.jobs.cli.run.shell import as_run_options
+from frameworks.jobs.core.spec import parse_job as parse_batch_job
 from frameworks.mapreduce import conf
 from frameworks.rdd import cli as rdd_cli
 from frameworks.spark import cli as spark_cli
@@ -19,10 +22,8 @@ from frameworks.webfarm.options import FarmFlags
 from master.flags import MasterFlags
 from mesos_py import InvalidValue, Resources
 from mesos_py.builders.containers import parse_rlimit
-from mesos_py.cli.commands.access.shell import as_run_options
 from mesos_py.cli.main import group
 from mesos_py.cli.options import KindType
-from mesos_py.cli.running.spec_options import spec_of
 from mesos_py.config import flags
 from mesos_py.policy import parse_amounts
 
@@ -96,11 +97,10 @@ def read_mb(name: str, text: str) -> float:
         if path.startswith("rdd"):
             properties = rdd_cli._option_properties(context.params)
             return MEBIBYTES.parse(properties["spark.executor.memory"]) / MB
-        if path == "shell":
-            return spec_of(as_run_options(context.params)).each.scalar(flag_name)
-        assert path == "run", f"add a reader for {name}"
-        options = {"scheduling": None, "gang": False, "precedence": None} | context.params
-        return spec_of(options).each.scalar(flag_name)
+        assert path in ("run", "shell"), f"add a reader for {name}"
+        options = as_run_options(context.params) if path == "shell" else context.params
+        job = request_of({"chdir": None} | options)["job"] | {"name": "j", "type": "batch"}
+        return parse_batch_job(job).task.size.scalar(flag_name)
 
 
 def test_size_option_discovery_finds_options_of_every_kind():

@@ -7,7 +7,7 @@ import click
 import pytest
 
 from frameworks.jobs.cli.group import command as job
-from mesos_py.cli.commands.tasks.run import command as run
+from frameworks.jobs.cli.run.command import command as run
 from mesos_py.cli.main import group
 
 pytestmark = pytest.mark.long
@@ -28,24 +28,25 @@ def resolve(words):
     return command, words
 
 
-@pytest.mark.parametrize("name", DAILY)
-def test_help_of_a_daily_command_opens_with_examples_that_parse(name, cli, tmp_path, monkeypatch):
+@pytest.mark.parametrize("line", [*(f"{name} --help" for name in DAILY), "run --help-all"])
+def test_help_of_a_daily_command_opens_with_examples_that_parse(line, cli, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for file in ("plan.toml", "ring", "hpccinf.txt"):
         (tmp_path / file).touch()
-    _usage, _summary, examples, *_ = cli(*name.split(), "--help").out.split("\n\n")
+    _usage, _summary, examples, *_ = cli(*line.split()).out.split("\n\n")
     assert examples.startswith("  Examples:\n")
     lines = re.findall(r"mesos-py ([^#>&)\n]*)", examples)
     assert lines
-    for line in lines:
-        command, arguments = resolve(shlex.split(line))
-        command.make_context(line, arguments).close()
+    for example in lines:
+        command, arguments = resolve(shlex.split(example))
+        command.make_context(example, arguments).close()
 
 
 @pytest.mark.parametrize("name", DAILY)
 def test_help_of_a_daily_command_lists_each_option_once_in_short_sections(name, cli):
     command, _ = resolve(name.split())
-    sections = re.findall(r"^\w.*:\n((?:  .*\n)+)", cli(*name.split(), "--help").out, re.M)
+    text = cli(*name.split(), "--help-all" if command is run else "--help").out
+    sections = re.findall(r"^\w.*:\n((?:  .*\n)+)", text, re.M)
     rows = [re.findall(r"^  (-[\w-]+)", section, re.M) for section in sections]
     options = [p for p in command.params if isinstance(p, click.Option) and not p.hidden]
     assert sum(map(len, rows)) == len([*options, "--help"])
@@ -54,6 +55,6 @@ def test_help_of_a_daily_command_lists_each_option_once_in_short_sections(name, 
 
 def test_every_option_of_run_and_every_job_subcommand_has_a_section():
     options = [p for p in run.params if isinstance(p, click.Option) and not p.hidden]
-    listed = ["--master", *" ".join(run.sections.values()).split()]
+    listed = ["--master", "--help-all", *" ".join(run.sections.values()).split()]
     assert sorted(listed) == sorted(max(each.opts, key=len) for each in options)
     assert sorted(" ".join(job.sections.values()).split()) == sorted(job.commands)

@@ -84,7 +84,7 @@ def test_cli_help_imports_no_command_and_no_grpc():
     code = (
         "import sys; from mesos_py.cli import main; main.run(['--help']);"
         "bad = [m for m in sys.modules if m.split('.')[0] in ('grpc', 'rich', 'master', 'agent')"
-        " or m in ('mesos_py.cli.commands.tasks.tasks', 'mesos_py.cli.commands.tasks.run')];"
+        " or m in ('mesos_py.cli.commands.tasks.tasks', 'frameworks.jobs.cli.run.command')];"
         "sys.exit(', '.join(bad) or None)"
     )
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
@@ -254,3 +254,10 @@ def test_password_in_the_arguments_triggers_a_warning_without_revealing_it(cli):
     ended = cli("agents", "--master", "zk://me:hunter2@no-path")
     assert "warning: the ZooKeeper password" in ended.err
     assert "hunter2" not in ended.err
+
+
+def test_run_with_an_unreachable_master_exits_with_3(cli, monkeypatch):
+    monkeypatch.setenv("MESOS_PY_MASTER", "127.0.0.1:1")
+    ended = cli("run", "true")
+    assert ended.code == 3
+    assert ended.err == "mesos-py: error: cannot reach 127.0.0.1:1: Connection refused\n"

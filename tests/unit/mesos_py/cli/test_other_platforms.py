@@ -17,7 +17,7 @@ def unsupported(*_):
 
 del signal.SIGHUP
 from mesos_py.base import signals
-from mesos_py.cli.running import runner
+from frameworks.jobs.cli.run import attached
 
 async def main():
     loop = asyncio.get_running_loop()

@@ -7,7 +7,7 @@ from importlib.metadata import entry_points
 import pytest
 
 from mesos_py.cli import main
-from mesos_py.cli.commands.tasks import run
+from mesos_py.cli.commands.tasks import logs
 
 pytestmark = pytest.mark.long
 
@@ -26,7 +26,7 @@ def run_as_tasks(body, call="main.script()", **options):
 
 
 @pytest.mark.parametrize(
-    ("group", "table"), [(main.GROUP, main.FREQUENT), ("mesos_py.jobs", run._JOB_ENTRY_POINTS)]
+    ("group", "table"), [(main.GROUP, main.FREQUENT), ("mesos_py.jobs", logs._ENTRY_POINTS)]
 )
 def test_shortcuts_match_the_entry_points(group, table):
     assert table.items() <= {(each.name, each.value) for each in entry_points(group=group)}

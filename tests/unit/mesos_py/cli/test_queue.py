@@ -5,10 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from mesos_py.cli.running.job import Job, Spec
-from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import CommandInfo
-
 pytestmark = pytest.mark.long
 
 
@@ -51,12 +47,6 @@ def test_explain_opens_with_the_expected_start_and_who_is_ahead(cli):
         "26 (big) of bob: starts in about 2 h (an estimate)",
         "  ahead in the queue: 25 jobs of ann",
     ]
-
-
-@pytest.mark.parametrize("stdin", [False, True])
-def test_run_that_reads_its_users_input_declares_an_interactive_need(stdin):
-    job = Job(Spec("sh", "sh-1", CommandInfo(value="sh"), Resources.of(cpus=1), stdin=stdin))
-    assert [each.interactive for each in job.needs()] == [stdin]
 
 
 def test_only_the_largest_shares_are_listed_without_all(master, cli):

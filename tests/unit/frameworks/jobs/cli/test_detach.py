@@ -1,16 +1,12 @@
 """The jobs that `run --detach` submits."""
 
 import shlex
-from unittest import mock
 
 import pytest
 
-from frameworks.jobs.cli import detach
+from frameworks.jobs.cli.run import attached, submitting
 from frameworks.jobs.core.api import dry_run
 from frameworks.jobs.core.control.tasks import template_of
-from mesos_py.cli.commands.tasks import run
-from mesos_py.model.minimum_size import charged_size
-from mesos_py.model.task_output import PIPED_LABEL
 
 
 @pytest.fixture
@@ -40,23 +36,25 @@ def submit(cli, scheduler):
         "--image i --rlimit memlock=-1 --rlimit stack=64MB true",
     ],
 )
-def test_detached_task_equals_the_attached_one(submit, line):
-    attached = run.spec_of(run.command.make_context("run", shlex.split(line)).params)
-    task = template_of(version := submit(line))
-    assert version.spec.task.size == charged_size(attached.each)
-    if attached.command.arguments[:1] == ["sh"]:
-        attached.command.arguments[0] = "/bin/sh"  # a job cannot set argv[0]
-    for field in ("shell", "value", "arguments", "uris", "environment"):
-        assert getattr(task.command, field) == getattr(attached.command, field)
-    assert (task.container if task.HasField("container") else None) == attached.container
-    assert any(each.key == PIPED_LABEL for each in task.labels.labels) == attached.piped
+def test_detached_task_equals_the_attached_one(cli, scheduler, submit, monkeypatch, line):
+    monkeypatch.setattr(attached, "follow", lambda *_: 0)
+    assert cli("run", *shlex.split(line)).code == 0
+    [first] = (job.current for job in scheduler.state.jobs.values())
+    second = submit(line)
+
+    assert first.spec.task == second.spec.task
+    assert template_of(first).command == template_of(second).command
+    assert template_of(first).container == template_of(second).container
 
 
 def test_scheduling_options_become_job_fields(submit):
     line = "-n 3 --retry 2 --time-limit 1m --host a.b --host c --role r --user u -e A=b true"
     wanted = {"instances": 3, "retries": 2, "timeout": "1m", "require": {"hostname": r"a\.b|c"}}
-    wanted |= {"role": "r", "user": "u", "env": {"A": "b"}, "delete_after": "7d"}
-    assert wanted.items() <= submit(line).document.items()
+    wanted |= {"user": "u", "env": {"A": "b"}, "delete_after": "7d"}
+    version = submit(line)
+    document = version.document
+    assert version.role == "r"
+    assert {key: document.get(key) for key in wanted} == wanted
 
 
 @pytest.mark.parametrize(
@@ -116,23 +114,12 @@ def test_any_run_name_gives_distinct_job_names(submit, name):
 
 
 def test_name_collision_does_not_overwrite_a_job(cli, monkeypatch):
-    monkeypatch.setattr(detach, "secrets", mock.Mock(token_hex=lambda _: "0"))
+    monkeypatch.setattr(submitting, "unique_name", lambda _: "same")
     assert [cli("run", "-d", "echo", word).code for word in "ab"] == [0, 1]
 
 
-@pytest.mark.parametrize(
-    "option",
-    [
-        "--tty",
-        "--no-pipe",
-        "--precedence=0",
-        "--timeout=1s",
-        "--ports=1",
-        "--retry=9999",
-        "--same=rack",
-    ],
-)
-def test_unsupported_option_is_refused_by_name(cli, scheduler, option):
+@pytest.mark.parametrize("option", ["--tty", "--retry=9999", "--same=rack"])
+def test_invalid_option_is_refused_by_name(cli, scheduler, option):
     ended = cli("run", "-d", option, "true")
     assert (ended.code, scheduler.state.jobs) == (2, {})
     assert f"error: {option.partition('=')[0]}" in ended.err

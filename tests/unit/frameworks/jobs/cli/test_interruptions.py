@@ -8,12 +8,10 @@ from pathlib import Path
 import pytest
 
 from frameworks.common.gang import GangRequest
+from frameworks.jobs.cli.run import attached as following
 from frameworks.jobs.client import JobClient
-from frameworks.jobs.core import events
-from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from tests.kit.job_world.world import World, batch, service
-from tests.kit.sdk import runs
 from tests.unit.frameworks.slurm.test_submitting import job_of
 
 pytestmark = pytest.mark.long
@@ -65,6 +63,10 @@ def detached(cli, _, is_gang, rerun):
     assert cli("run", "--detach", *run_options(is_gang, rerun).split(), "forever").code == 0
 
 
+def attached(cli, _, is_gang, rerun):
+    assert cli("run", *run_options(is_gang, rerun).split(), "forever").code == 0
+
+
 def sbatch(_, world, is_gang, rerun):
     job = job_of("--mem 100 " + "-N 2 " * is_gang + "--no-requeue" * (not rerun))
     world.request("POST", "/submissions", {"job": job | {"command": "forever"}})
@@ -74,6 +76,7 @@ ENTRY_POINTS = {
     "job file": from_file("apply"),
     "never replaced": from_file("apply", "replace_after='never'"),
     "submission": from_file("submit"),
+    "attached": attached,
     "detached": detached,
     "sbatch": sbatch,
 }
@@ -87,6 +90,7 @@ def world(monkeypatch):
         return made.request(method, path, json.loads(json.dumps(body)), **(query or {}))
 
     monkeypatch.setattr(JobClient, "request", request)
+    monkeypatch.setattr(following, "follow", lambda *_: 0)
     return made
 
 
@@ -95,10 +99,8 @@ def world(monkeypatch):
 @pytest.mark.parametrize("event", EVENTS)
 @pytest.mark.parametrize("entry", ENTRY_POINTS)
 def test_work_runs_again_after_an_interruption_unless_rerun_is_off(
-    cli, world, monkeypatch, entry, event, is_gang, rerun
+    cli, world, entry, event, is_gang, rerun
 ):
-    statuses, on_status = [], events.on_status
-    monkeypatch.setattr(events, "on_status", lambda *a: (statuses.append(a[-1]), on_status(*a)))
     ENTRY_POINTS[entry](cli, world, is_gang, rerun)
     world.run_for(5)
     [name], first = world.names(), world.alive()
@@ -110,18 +112,6 @@ def test_work_runs_again_after_an_interruption_unless_rerun_is_off(
     runs_again = is_interruption and rerun
     assert len(world.launches(name)) == (1 + is_gang) * (1 + runs_again)
     assert world.runs(name)[0]["state"] == ("running" if runs_again else "failed")
-
-    # An attached run decides the same from the same update.
-    ended = next(
-        s for s in statuses if s.task_id.value == first[0].task_id and is_terminal(s.state)
-    )
-    run = runs.Run(run_options(is_gang, rerun))
-    assert run.start() if is_gang else run.offer()
-    run.update(0, runs.RUNNING)
-    run.update(0, {"state": ended.state, "reason": ended.reason, "source": ended.source})
-    if is_gang:
-        run.update(1, runs.KILLED)
-    assert run.job.done != runs_again
 
 
 @pytest.mark.parametrize(("deadline_s", "launches"), [(900, 1), (100, 2)])
@@ -186,16 +176,14 @@ def test_submission_that_succeeded_on_an_unreachable_agent_does_not_run_again():
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_jobs_runs_and_mpi_pack_a_gang_on_the_same_agents(seed):
+def test_jobs_and_mpi_pack_a_gang_on_the_same_agents(seed):
     rng, world = random.Random(seed), World(0)
     sizes = {world.add_host(cpus).name[1]: cpus for cpus in rng.sample(range(1, 12), 5)}
     members = rng.randint(2, sum(sizes.values()))
 
     world.apply(batch(command="forever", cpus=1, gang=True, instances=members))
     world.run_for(3)
-    nodes = (runs.node(name, f"cpus:{cpus};ports:[1-9]") for name, cpus in sizes.items())
-    attached = Counter(runs.Run(f"--together -n {members}", *nodes).start())
     free = {name: Resources.of(cpus=cpus) for name, cpus in sizes.items()}
 
-    assert Counter(each.host.name[1] for each in world.alive()) == attached
-    assert GangRequest(members, Resources.of(cpus=1)).place(free) == attached
+    placed = Counter(each.host.name[1] for each in world.alive())
+    assert GangRequest(members, Resources.of(cpus=1)).place(free) == placed

@@ -28,7 +28,7 @@ def test_options_set_the_notify_field(cli, scheduler, command, options, field):
     assert job.current.document.get("notify") == field
 
 
-def test_notify_is_refused_without_detach_or_a_channel(cli, scheduler):
-    assert "--notify requires --detach" in cli("run", "--notify", "true").err
-    assert "--notify: True: no notification channel" in cli("run", "-d", "--notify", "true").err
+@pytest.mark.parametrize("detach", [[], ["-d"]])
+def test_notify_is_refused_without_a_channel(cli, scheduler, detach):
+    assert "--notify: True: no notification channel" in cli("run", *detach, "--notify", "true").err
     assert not scheduler.state.jobs

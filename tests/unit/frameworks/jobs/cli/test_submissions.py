@@ -123,20 +123,10 @@ def test_detached_run_is_a_submission(cli, submit):
     assert wanted.items() <= JobClient().export(row["job"]).items()
 
 
-@pytest.mark.parametrize("option", ["--after=1", "--max-failures=1", "--preemption-signal=INT"])
-def test_attached_run_refuses_the_options_of_submissions(cli, option):
-    assert f"{option.partition('=')[0]} requires --detach" in cli("run", option, "true").err
-
-
-def test_detached_run_beyond_the_budget_is_a_plain_job_unless_it_has_dependencies(
-    cli, submit, scheduler, monkeypatch
-):
+def test_run_beyond_the_budget_is_refused(cli, submit, scheduler, monkeypatch):
     submit()
     monkeypatch.setattr(ledger, "MAX_OWNER_ACTIVE_BYTES", 1)
-    ended = cli("run", "-d", "true")
-    assert scheduler.state.jobs[ended.out.strip()].submission is None
-    assert "has no submission number" in ended.err
-    assert cli("run", "-d", "--after", "1", "true").code == 2
+    assert (cli("run", "-d", "true").code, len(scheduler.state.jobs)) == (2, 1)
 
 
 def test_status_of_a_long_array_merges_equal_rows_only_in_the_table(cli, submit):

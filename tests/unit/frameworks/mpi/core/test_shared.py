@@ -3,8 +3,10 @@
 from frameworks.common.gang import GangRequest
 from frameworks.mpi.core.shared import SharedGang
 from mesos_py import CommitResult, Rejection, Resources, command_task
+from mesos_py.v1.types_pb2 import Unavailability
 from tests.kit.sdk.cell import agent, view
-from tests.kit.sdk.runs import NOW_S, due
+
+NOW_S = 1_800_000_000
 
 
 def test_rejected_transaction_moves_ranks_to_other_agents():
@@ -26,7 +28,9 @@ def test_rejected_transaction_moves_ranks_to_other_agents():
 
 
 def test_ranks_avoid_an_agent_whose_maintenance_the_time_limit_reaches():
-    cell, request = view(due(agent("a"), 600)), GangRequest(1, Resources.of(cpus=1))
+    window = Unavailability(start={"nanoseconds": (NOW_S + 600) * 10**9})
+    cell = view(agent("a")._replace(unavailability=window))
+    request = GangRequest(1, Resources.of(cpus=1))
 
     assert SharedGang(request, 500).place(cell, "a", 0.0, NOW_S)
     assert SharedGang(request, 700).place(cell, "a", 0.0, NOW_S) is None

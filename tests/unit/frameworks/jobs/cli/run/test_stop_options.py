@@ -1,51 +1,41 @@
 """How the options of `mesos-py run` choose the signal, the grace period and the notice."""
 
+import re
+
 import pytest
 
-from mesos_py.cli.running.shared import offer_of
-from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import grace_warning
 from mesos_py.v1.types_pb2 import GraceLimits
-from tests.kit.sdk.runs import Run, node
 
 
 def seconds(*durations):
     return [each.nanoseconds / 1e9 for each in durations]
 
 
-def test_default_is_an_ordered_stop_with_the_signal_of_the_image_and_ten_seconds():
-    run = Run("")
-    run.offer()
-
-    policy = run.tasks[0].kill_policy
+def test_default_is_an_ordered_stop_with_the_signal_of_the_image_and_ten_seconds(task):
+    policy = task("true").kill_policy
     assert policy.HasField("stop")
     assert policy.stop.ListFields() == []
     assert seconds(policy.grace_period) == [10]
 
 
-def test_grace_period_follows_the_time_limit_and_the_master_plans_with_both():
-    run = Run("--kill-signal int --kill-grace 2m --time-limit 1h --time-limit-notice usr2@5m")
+def test_grace_period_follows_the_time_limit_and_the_master_plans_with_both(world, run):
+    limit = "--time-limit 1h --time-limit-notice usr2@5m"
+    work = run(f"--cpus 9 --kill-signal int --kill-grace 2m {limit} true")
+    world.run_for(3)
+    [framework] = world.core.cluster.frameworks.values()
+    assert [need.max_task_s for need in framework.needs.rows] == [3720]
+    world.add_host(9)
+    made = work.running()[0].info
 
-    assert [need.max_task_s for need in run.job.needs()] == [3720]
-    run.offer()
-    [task] = run.tasks
-    stop = task.kill_policy.stop
+    stop = made.kill_policy.stop
     assert (stop.signal, stop.notice_signal) == ("SIGINT", "SIGUSR2")
-    assert seconds(stop.notice_after, stop.after, task.max_completion_time) == [3300, 3600, 3720]
+    assert seconds(stop.notice_after, stop.after, made.max_completion_time) == [3300, 3600, 3720]
 
 
-@pytest.mark.parametrize(
-    ("arguments", "expected"),
-    [("1m", [60]), ("45s", [55]), ("45s --kill-grace 15s", [60]), ("1m --kill-grace 5s", [])],
-)
-def test_offer_for_short_tasks_shortens_only_the_default_grace_period(arguments, expected):
-    run, agent = Run(f"--time-limit {arguments}"), node("a")
-    offer = offer_of(agent, agent.free)
-    offer.max_task_duration.nanoseconds = 60 * 10**9
-
-    tasks = run.job.on_offers([offer])[0].tasks
-
-    assert seconds(*(each.max_completion_time for each in tasks)) == expected
+def test_timeout_does_not_limit_the_task_or_keep_it_away_from_maintenance(world, task):
+    world.schedule_maintenance(*world.hosts.values(), in_s=600)
+    assert not task("--timeout 1h true").HasField("max_completion_time")
 
 
 @pytest.mark.parametrize(
@@ -60,9 +50,8 @@ def test_offer_for_short_tasks_shortens_only_the_default_grace_period(arguments,
         ("--time-limit 1h --time-limit-notice USR1", "--time-limit-notice: 'USR1'"),
     ],
 )
-def test_invalid_stop_option_is_refused_by_name(arguments, message):
-    with pytest.raises(InvalidValue, match=message):
-        Run(arguments)
+def test_invalid_stop_option_is_refused_by_name(refusal, arguments, message):
+    assert re.search(message, refusal(f"{arguments} true"))
 
 
 @pytest.mark.parametrize(
@@ -73,3 +62,9 @@ def test_warning_names_each_limit_of_the_master_that_shortens_a_grace_period(gra
     text = grace_warning("grace", grace_s, GraceLimits(max_seconds=3600, revocation_seconds=30))
 
     assert [each for each in ("--max-kill", "--revocation-kill") if each in text] == flags
+
+
+def test_warning_about_a_long_grace_period_names_the_option(world, run):
+    world.shell.core.grace_limits = GraceLimits(max_seconds=60, revocation_seconds=60)
+    [text] = run("--kill-grace 2m true").submitted.warnings
+    assert text.startswith("--kill-grace is 2m")

@@ -5,7 +5,6 @@ import copy
 import os
 import random
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
@@ -14,9 +13,9 @@ from agent.api.stdin import InputService
 from agent.containers.stdin import StdinSockets
 from agent.core.state.records import SandboxLocation
 from agent.os_level.stdin_socket import StdinServer
-from mesos_py.cli.running import stdin
-from mesos_py.cli.running.stdin_buffer import StdinBuffer
-from mesos_py.cli.running.stdio_options import has_data
+from frameworks.jobs.cli.run import stdin
+from frameworks.jobs.cli.run.stdin_buffer import StdinBuffer
+from frameworks.jobs.cli.run.terminals import has_data
 from mesos_py.errors import Forbidden, InvalidValue, NotLeader
 from mesos_py.v1.transfer_pb2 import InputRequest
 
@@ -24,10 +23,9 @@ KEEP = 300_000
 
 
 class World:
-    """A job, and an agent whose replies are replaced by `error()` if that is set."""
+    """A run's tasks, and an agent whose replies are replaced by `error()` if that is set."""
 
-    spec = SimpleNamespace(stdin=True, is_session=False)
-    instances = (1, 2)
+    instances = 2
     agent_of = str
 
     def __init__(self, directory):
@@ -35,10 +33,14 @@ class World:
         self.sockets.prepare()
         self.service = InputService(self.find, [self.sockets], print, Logins())
         self.servers, self.failures, self.error = {}, {}, lambda: None
+        self.fed = []
         self.stdin, self.producer = os.pipe()
         self.forwarder = stdin.StdinForwarder(
-            self, self.write, self.failures.setdefault, self.stdin
+            self, self.write, self.fail, self.fed.append, is_session=False, fd=self.stdin
         )
+
+    def fail(self, task_id, index, reason):
+        self.failures[task_id] = reason
 
     def is_live(self, task_id):
         return task_id in self.servers
@@ -52,14 +54,14 @@ class World:
             raise error
         return response
 
-    def start(self, task_id):
+    def start(self, task_id, index=0):
         server = self.servers[task_id] = StdinServer(self.sockets.reserve(task_id))
         asyncio.get_running_loop().add_reader(server.fileno(), server.serve)
-        self.forwarder.on_update("F", task_id)
+        self.forwarder.forward("F", task_id, index)
         return os.fdopen(server.open_pipe(), "rb")
 
-    async def consume(self, task_id, size=-1):
-        with self.start(task_id) as file:
+    async def consume(self, task_id, size=-1, index=0):
+        with self.start(task_id, index) as file:
             return await asyncio.to_thread(file.read, size)
 
     async def produce(self, data):
@@ -107,10 +109,18 @@ async def test_retry_after_the_input_was_discarded_fails_without_an_eof(world):
 async def test_refused_input_fails_the_run_even_if_the_task_has_already_finished(world):
     await world.produce(b"data")
     world.error = lambda: Forbidden("may not write")
-    world.forwarder.on_update("F", "t")
+    world.forwarder.forward("F", "t", 0)
     await world.forwarder.finish()
     assert world.failures == {"t": "may not write"}
-    assert world.forwarder.incomplete
+    assert (world.forwarder.incomplete, world.fed) == (True, [])
+
+
+async def test_input_counts_as_sent_once_every_index_has_had_all_of_it(world):
+    await world.produce(b"data")
+    for task_id, index, expected in (("first", 0, False), ("retry", 0, False), ("last", 1, True)):
+        await world.consume(task_id, index=index)
+        await world.forwarder.finish()
+        assert (world.fed[-1], world.forwarder.has_sent_all) == (task_id, expected)
 
 
 @pytest.mark.parametrize(
