@@ -30,7 +30,7 @@ EVERYDAY: Final = {
 }
 
 SECTIONS: Final = {
-    "Task": "--name --instances --role --user --shell --chdir --env",
+    "Task": "--name --instances --role --user --shell --chdir --env --pipe",
     "Resources": "--cpus --mem --disk --gpus --resource --ports --rlimit",
     "Files and secrets": "--project --upload --upload-exclude --uri --output --secret-env "
     "--secret-file",
