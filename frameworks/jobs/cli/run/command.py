@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import click
@@ -53,4 +54,10 @@ def command(master: str | None, **options: Any) -> int:
 
     terminals.check(options)
     options |= projects.resolved(options) | sizes.gpu_defaults(master, options)
-    return submitting.run(master, options)
+    return submitting.run(master, options, _load_follow)
+
+
+def _load_follow() -> Callable[..., int]:
+    from frameworks.jobs.cli.run import attached
+
+    return attached.follow

@@ -6,7 +6,7 @@ import contextlib
 import os
 import re
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from itertools import chain
 from typing import Any, Final, NamedTuple
@@ -52,8 +52,13 @@ class Submitted(NamedTuple):
         return list(filter(None, (self.files.hint and f"note: {self.files.hint}", self.wait)))
 
 
-def run(master: str | None, options: dict[str, Any]) -> int:
-    """Submit a run, follow it unless it is detached, and return the exit code."""
+def run(
+    master: str | None, options: dict[str, Any], load_follow: Callable[[], Callable[..., int]]
+) -> int:
+    """Submit a run, follow it unless it is detached, and return the exit code.
+
+    `load_follow` imports and returns `attached.follow`.
+    """
     request = fields.request_of(options)
     with (
         naming_the_default(master),
@@ -74,10 +79,9 @@ def run(master: str | None, options: dict[str, Any]) -> int:
         with deadline.interrupting():
             submitted = submit(client, master, request, options, deadline, signals)
         # The task starts while this process loads what it needs to follow the output.
-        from frameworks.jobs.cli.run import attached
-
+        follow = load_follow()
         process.resume_gc()
-        return attached.follow(master, submitted, options, deadline, signals.received)
+        return follow(master, submitted, options, deadline, signals.received)
 
 
 def unique_name(name: str) -> str:
