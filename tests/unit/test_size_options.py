@@ -13,7 +13,6 @@ from frameworks.flow.cli import documents
 from frameworks.flow.core.jobs import parse_job
 from frameworks.jobs.cli.run.fields import request_of
 from frameworks.jobs.cli.run.shell import as_run_options
-from frameworks.jobs.core.spec import parse_job as parse_batch_job
 from frameworks.mapreduce import conf
 from frameworks.rdd import cli as rdd_cli
 from frameworks.spark import cli as spark_cli
@@ -99,8 +98,8 @@ def read_mb(name: str, text: str) -> float:
             return MEBIBYTES.parse(properties["spark.executor.memory"]) / MB
         assert path in ("run", "shell"), f"add a reader for {name}"
         options = as_run_options(context.params) if path == "shell" else context.params
-        job = request_of({"chdir": None} | options)["job"] | {"name": "j", "type": "batch"}
-        return parse_batch_job(job).task.size.scalar(flag_name)
+        size = request_of({"chdir": None} | options)["job"][flag_name]
+        return Resources.parse(f"{flag_name}:{size}").scalar(flag_name)
 
 
 def test_size_option_discovery_finds_options_of_every_kind():
