@@ -72,7 +72,7 @@ MISPLACED = [
     ("update.instances", service(update={"instances": 2})),
     ("docker.image", service(image="a", docker={"image": "a"})),
     ("schedule", service(schedule=DAILY)),
-    ("health", batch(health={"command": "true"})),
+    ("drain", batch(drain="5s")),
     ("instances", system(instances=2)),
     ("max_per", system(max_per={"rack": 1})),
 ]
