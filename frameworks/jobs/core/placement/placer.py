@@ -19,6 +19,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.builders.volumes import volume_at, volumes_in
 from mesos_py.cell.view import CellAgent
+from mesos_py.constraints import host_of
 from mesos_py.model.packing import joins_long_tasks
 from mesos_py.resources import Resources, dynamic_ports, ranges
 from mesos_py.resources.usable import take_any, usable
@@ -170,6 +171,12 @@ class Placer:
             slots=self.slots,
             fit=lambda agent: best_fit(self._room.free(agent)),
         )
+
+    def has_spare_port(self, agent: CellAgent, members: int) -> bool:
+        """Return whether a port is left once the agent has as many of `members` as fit there."""
+        free = ranges.count(usable(self._room.free(agent)).ranges.get("ports", ()))
+        each = len(self._task.ports)
+        return free > each * min(members, self.slots(agent), free // max(1, each))
 
     def take(self, agent: CellAgent, slot: Slot, seed: str) -> Claim:
         """Deduct an instance's resources from an agent. `seed` randomizes the choice of ports."""
@@ -364,6 +371,8 @@ class Placer:
 
 def _excluded(agent: CellAgent, slot: Slot) -> str:
     if agent.id in slot.avoid:
+        if slot.same and host_of(agent.info).value_of(slot.same[0]) != slot.same[1]:
+            return f"the gang stays on {slot.same[0]} {slot.same[1]!r}"
         return "earlier attempts failed there"
     if agent.id == slot.leaves:
         return "the instance has to leave it"
