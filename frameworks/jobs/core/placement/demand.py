@@ -127,12 +127,30 @@ def declare(s: State, framework: Framework) -> None:
         waiting = [replace(n, surge=n.service and n.name in restarting) for n in waiting]
     waiting += list(_backlog(s, framework, link, waiting))
     held = total_needs(_running(framework, link), _committed(framework, link), _MAX_NEEDS)
+    if _is_one_sweep(framework, held, waiting):
+        # The master skips its scheduling passes while the whole cluster has only one `Need`.
+        count = sum(need.count for need in (*held, *waiting))
+        held, waiting = [], [replace(waiting[0], count=count)]
     needs = chain(held, _within(waiting, _MAX_NEEDS - len(held)))
     link.session.request(total_needs({}, needs, _MAX_NEEDS, MAX_BYTES // 2))
     link.session.wait_for(reported[:_MAX_REPORTED])
     framework.prompt_declare_s = s.now_s + items * PAUSE_PER_ITEM_S
     framework.declare_s = max(framework.prompt_declare_s, s.now_s + RESTATE_S)
     framework.review_s = max(framework.declare_s, s.now_s + REVIEW_S) if names_agents else math.inf
+
+
+def _is_one_sweep(framework: Framework, held: list[Need], waiting: list[Need]) -> bool:
+    """Return whether all running and waiting tasks are interchangeable parts of one batch job."""
+    if len(waiting) != 1 or len(framework.watchers) != 1:
+        return False
+    (job,), (need,) = framework.watchers, waiting
+    return (
+        job.type == BATCH
+        and not need.gang
+        and all(_runs_anywhere(framework, want) for want in job.wants)
+        and all(each.resources == need.resources for each in held)
+        and all(each is job for each in framework.tasks.values())
+    )
 
 
 def _backlog(s: State, framework: Framework, link: Link, waiting: list[Need]) -> Iterator[Need]:

@@ -197,3 +197,19 @@ def test_old_batch_task_is_preempted_only_for_a_higher_own_rank_or_if_preemptibl
 
     assert (len(world.alive("new")), len(world.alive("work"))) == (is_preempted, 2 - is_preempted)
     assert world.status("work")["failures"] == 0
+
+
+def test_sweep_is_one_need_until_another_job_waits():
+    world = World()
+    world.apply(batch("sweep", instances=1000, command="sleep"))
+    world.run_for(2)
+    (framework,) = world.core.cluster.frameworks.values()
+    running = len(world.launches())
+    assert 0 < running < 1000
+    assert [(n.name, n.count) for n in framework.needs.rows] == [("sweep", 1000)]
+
+    world.apply(batch("other"))
+    world.run_for(2)
+
+    declared = [(n.name, n.count) for n in framework.needs.rows]
+    assert declared == [("running", running), ("sweep", 1000 - running), ("other", 1)]
