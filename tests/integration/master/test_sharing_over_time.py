@@ -49,7 +49,7 @@ def test_pause_is_listed_survives_a_master_restart_and_is_not_billed(tmp_path):
             until(lambda: running(cluster) == {"long": False})
             with run(cluster, "short", "--time-limit", "5m", "--priority", "1"):
                 until(lambda: running(cluster) == {"long": True, "short": False})
-                assert "LENDING" in cluster.cli("tasks").out.decode()
+                assert "lends its CPUs" in cluster.cli("tasks").out.decode()
                 cluster.restart_master()
                 until(lambda: running(cluster) == {"long": True, "short": False})
                 [agent] = rows(cluster, "agents")

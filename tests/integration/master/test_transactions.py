@@ -78,7 +78,7 @@ def test_task_preempted_by_a_higher_priority_task_is_rerun(cluster, tmp_path):
         until(lambda: low.read_text().count("started") == 5)
         gate.touch()
         assert process.wait(LIMIT_S) == 0
-    assert "priority 5" in low.read_text()
+    assert "the same user" in low.read_text()
 
 
 def test_task_priority_above_the_limit_is_a_usage_error(cluster):

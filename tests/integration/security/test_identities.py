@@ -56,7 +56,8 @@ def test_tenant_task_and_its_output_survive_a_ca_rotation(tmp_path):
             cleanup.callback(job.kill)
             assert job.stdout.readline() == "nobody\n"
             (task,) = cluster.operator.tasks()
-            assert (task.allocation_role, task.user) == ("eng", "nobody")
+            (framework,) = cluster.operator.frameworks().frameworks
+            assert (task.allocation_role, framework.framework_info.user) == ("eng", "nobody")
             agent_id = stale.agents()[0].agent_info.id.value
 
             security(cluster, "rotate-ca", "trust")
