@@ -24,7 +24,6 @@ from master.flags import MasterFlags
 from master.history.reader import HistoryReader
 from master.jobs import contact, credentials, names, rewind, signals
 from master.jobs.child import Child
-from master.jobs.pacing import PacedWake
 from master.jobs.requests import Requests
 from master.jobs.size_bounds import size_bounds
 from master.jobs.streams import OwnerStreams
@@ -118,7 +117,7 @@ class JobHost:
         self._sent_hold = ""
         self._wake = asyncio.Event()
         self._requests = Requests(self._wake.set)
-        self._streams = OwnerStreams(handler, guard.policy, PacedWake(self._wake))
+        self._streams = OwnerStreams(handler, guard.policy, self._wake.set)
         self._sent_acls: Authorizer | None = None
         self._task: asyncio.Task[None] | None = None
         self._ended = False
