@@ -224,14 +224,10 @@ def test_workload_faults_fire_alerts_and_fill_the_dashboard(cluster, monitor):
 
 
 def test_services_are_discovered_and_job_faults_fire_alerts(cluster, monitor):
-    def children():
-        return psutil.Process(cluster.leader().process.pid).children()
-
     def scraped():
         return sorted(each["index"] for each in monitor.query('served{service="shop/web"}'))
 
     assert not monitor.query("mesos_py_master_job_scheduler_up")
-    others = set(children())
     cluster.start_agent("b", hostname=LOOPBACK)
     server = f"{sys.executable} -m http.server -b {LOOPBACK} $PORT"
     web = {
@@ -253,7 +249,8 @@ def test_services_are_discovered_and_job_faults_fire_alerts(cluster, monitor):
     monitor.wait_for("JobRunFailed", name="often")
     monitor.wait_for("JobRunsSkipped", name="often")
 
-    (scheduler,) = set(children()) - others
+    children = psutil.Process(cluster.leader().process.pid).children()
+    (scheduler,) = (each for each in children if each.cmdline()[-1] == "master.jobs")
     scheduler.suspend()
     try:
         monitor.wait_for("JobSchedulerDown")
