@@ -93,10 +93,16 @@ def by_end(found: Iterable[Work]) -> list[Work]:
 def launched(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> Iterator[Work]:
     """Yield the work that has tasks. The cluster may change between two items."""
     listed: set[Task] = set()
+    # These entries come last, because they also get the tasks that were launched since `jobs`.
+    starting: dict[tuple[str, str], Work] = {}
     for job in jobs:
         if job.task_ids is not None:
-            yield (work := _of_launched_job(c, job, job.task_ids, now))
+            work = _of_launched_job(c, job, job.task_ids, now)
             listed.update(work.tasks)
+            if job.run_state == RunState.STARTING and job.task_ids:
+                starting[job.framework_id, job.job] = work
+            else:
+                yield work
     by_name = {(each.framework_id, each.job): each for each in jobs}
     for framework in list(c.frameworks.values()):
         tasks = [t for t in framework.tasks.values() if not (t in listed or is_terminal(t.state))]
@@ -108,18 +114,21 @@ def launched(c: Cluster, jobs: Sequence[QueuedJob], now: Now) -> Iterator[Work]:
             name = task.unit.service or task.unit.need
             groups[name, framework.user_of(task), _state_of(c, task)].append(task)
         for (name, _, state), group in groups.items():
+            key = framework.framework_id, name
+            if state is RunState.STARTING and key in starting:
+                starting[key].tasks = [*starting[key].tasks, *group]
+                continue
             work = _of_framework(c, state, framework, name)
             work.tasks, work.is_service = group, bool(group[0].unit.service)
             work.until_s = max(task.until_s for task in group)
             # A starting task was launched after the job scheduler answered. Any other task that it
             # did not list has been given up, so that task's state is not the state of its job.
-            if state is RunState.STARTING and (
-                owner := by_name.get((framework.framework_id, name))
-            ):
+            if state is RunState.STARTING and (owner := by_name.get(key)):
                 work.job, work.name = owner._replace(cause=""), owner.name
             if state is RunState.OUT_OF_CONTACT:
                 work.reason, work.detail = _ABSENT_REASON, _absence(c, group[0].agent_id, now)
             yield work
+    yield from starting.values()
 
 
 def _of_launched_job(c: Cluster, job: QueuedJob, task_ids: Sequence[str], now: Now) -> Work:

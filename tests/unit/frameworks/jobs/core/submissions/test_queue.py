@@ -10,6 +10,8 @@ from master.core.queue import work
 from master.core.tasks import extensions
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.run_states import RunState
+from mesos_py.model.task_states import TASK_STAGING
 from mesos_py.model.time_limits import encode_limits
 from tests.kit.job_world.submissions import SubmissionWorld
 from tests.kit.job_world.world import batch, service
@@ -327,3 +329,18 @@ def test_role_reports_the_time_limits_of_its_parent(world):
     set_limits(world, "lab", max_time_limit=60)
     found = [world.request("GET", "/submissions/limits", role=role) for role in ("lab/ann", "x")]
     assert found == [{"default": 60, "maximum": 60}, {}]
+
+
+def test_task_launched_after_the_jobs_were_listed_joins_their_starting_entry(world):
+    world.submit("long", instances=2, cpus=0.5)
+    world.run_for(2)
+    c = world.core.cluster
+    (job,) = map(QueuedJob._make, world._peek("/queue")["jobs"])
+    for framework in c.frameworks.values():
+        for task in framework.tasks.values():
+            task.state = TASK_STAGING
+    earlier = job._replace(run_state=RunState.STARTING, task_ids=job.task_ids[:1])
+
+    entries = work.launched(c, [earlier], world.now())
+
+    assert [(each.run_state, len(each.tasks)) for each in entries] == [(RunState.STARTING, 2)]
