@@ -24,6 +24,7 @@ from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import QUEUE_OPTIONS
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.model.work_names import NUMBER
 
 PROGRAM: Final = "mesos-py run"
 _MAX_STEM: Final = 80
@@ -144,6 +145,8 @@ def submit(
     wait = _without_room(plan, options["time_limit_s"]) if must_wait else ""
     found = (_warnings(each, is_attached="attach" in request) for each in (reply, plan))
     warnings = list(dict.fromkeys(chain(*found)))
+    if NUMBER.fullmatch(name := job["name"]):
+        warnings.append(f"commands read {name!r} as a number, so call this run {reply['number']}")
     return Submitted(reply["number"], reply["job"], job, files, warnings, wait)
 
 

@@ -115,7 +115,8 @@ def _control(
             code = Exit.NEGATIVE
             continue
         if not session.as_json:
-            click.echo(f"submission {number} {result}")
+            rest = "" if changes[-1]["count"] else ", but has no task that waits to start"
+            click.echo(f"submission {number} {result}{rest}")
     if session.as_json:
         display.show_json({"changes": changes})
     return code

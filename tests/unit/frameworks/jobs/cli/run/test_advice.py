@@ -35,3 +35,8 @@ def test_outputs_of_a_failed_run_replace_no_local_file(run, monkeypatch, capfdbi
     assert copy_back("127.0.0.1:1", work.submitted, work.tracker, quiet=True) == 5
     assert f"mesos-py cp {work.number} ".encode() in capfdbinary.readouterr().err
     copy.assert_not_called()
+
+
+def test_numeric_name_gets_a_warning_with_the_number_to_use(cli):
+    ended = cli("run", "--detach", "--name", "2058", "true")
+    assert "commands read '2058' as a number, so call this run 1" in ended.err
