@@ -60,13 +60,11 @@ def test_run_with_a_short_time_limit_starts_while_long_tasks_fill_their_share(tm
 
 
 @pytest.mark.extended
-def test_run_avoids_time_limited_offers_for_a_command_of_unknown_duration(cluster):
+def test_run_of_unknown_duration_stays_out_of_the_short_task_share(cluster):
     ended = cluster.cli("run", "-n", "2", "--cpus", "1", "--timeout", "40s", "sleep 2; echo done")
     assert ended.code == 0
     assert ended.out.count(b"done") == 2
-    ended_states = {
-        task.state
-        for each in cluster.operator.frameworks().completed_frameworks
-        for task in cluster.history(each.framework_info.id.value)
-    }
+    (framework,) = cluster.operator.frameworks().frameworks
+    cluster.wait_until(lambda: len(cluster.history(framework.framework_info.id.value)) == 2)
+    ended_states = {task.state for task in cluster.history(framework.framework_info.id.value)}
     assert TASK_FAILED not in ended_states
