@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import socket
 import subprocess
 import sys
+from pathlib import Path
 from typing import Final
 
 from mesos_py.errors import Unavailable
@@ -33,6 +35,7 @@ class Child:
                 # A separate session shields the child from Ctrl-C, which the master handles.
                 self._process = subprocess.Popen(
                     COMMAND,
+                    env=_environment(),
                     stdin=theirs.fileno(),
                     stdout=subprocess.DEVNULL,
                     start_new_session=True,
@@ -118,3 +121,10 @@ class Spares:
     def close(self) -> None:
         if self._spare is not None:
             self.take().close()
+
+
+def _environment() -> dict[str, str]:
+    """Return an environment in which a `master.py` on PYTHONPATH does not hide our package."""
+    if not (path := os.environ.get("PYTHONPATH")):
+        return dict(os.environ)
+    return {**os.environ, "PYTHONPATH": f"{Path(__file__).parents[2]}{os.pathsep}{path}"}
