@@ -116,7 +116,8 @@ def test_logs_rejects_missing_files_and_paths_outside_the_sandbox(cluster, path)
     ended = cluster.cli("logs", "boxed", "--file", path)
     assert ended.code in (1, 2)
     assert ended.out == b""
-    assert ended.err.startswith("mesos-py: error: ")
+    # A note about the earlier runs of this name may come first.
+    assert ended.err.splitlines()[-1].startswith("mesos-py: error: ")
 
 
 # --- exec -----------------------------------------------------------------------
