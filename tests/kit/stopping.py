@@ -126,7 +126,7 @@ class StoppingContract:
         assert host.output_at_end(task) == ["ready", "worker finished"]
 
         task = host.start("preempted")
-        host.cli("run", "--precedence", "5", "--cpus", "2", "true")
+        host.cli("run", "--priority", "5", "--cpus", "2", "true")
         assert host.output_at_end(task) == STOPPED
         host.delete_jobs()
 

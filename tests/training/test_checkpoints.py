@@ -51,7 +51,7 @@ def test_ddp_resumes_from_its_last_step_after_a_preemption_and_after_its_time_li
         with subprocess.Popen(argv, env=environment(cluster.address), **pipes) as process:
             try:
                 steps_until(process, r"step (100):", 1)
-                assert cluster.cli("run", "--precedence", "5", "--cpus", "2", "true").code == 0
+                assert cluster.cli("run", "--priority", "5", "--cpus", "2", "true").code == 0
                 preempted = steps_until(process, r"stops after step (\d+)")
                 assert steps_until(process, r"starts after step (\d+)") == preempted
                 overdue = steps_until(process, r"stops after step (\d+)")

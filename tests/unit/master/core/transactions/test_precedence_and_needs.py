@@ -1,4 +1,4 @@
-"""Preemption by a framework that also declares needs, as `mesos-py run --precedence` does."""
+"""Preemption by a framework that also declares needs, as `examples/gang.py` does."""
 
 import pytest
 
