@@ -23,7 +23,7 @@ from mesos_py.cli.options import naming_the_default
 from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import QUEUE_OPTIONS
 from mesos_py.cli.upload_option import uploaded
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import InvalidValue, Refused, Unavailable
 from mesos_py.model.work_names import NUMBER
 
 PROGRAM: Final = "mesos-py run"
@@ -178,6 +178,8 @@ def _naming_options() -> Iterator[None]:
     try:
         yield
     except InvalidValue as error:
+        if error.field == "attach":
+            raise Refused("the master is older than this command, so upgrade it first") from None
         if (flag := fields.flag_of(error.field)) == error.field:
             raise
         raise InvalidValue(flag, error.value, error.reason) from None
