@@ -19,6 +19,7 @@ PRIVATE = ("--registry-config", "config.json")
 def test_running_container_and_cached_image_survive_an_upgrade(tmp_path, release):
     cluster = Cluster(tmp_path)
     live.use_python(cluster.master, release.python)
+    current, cluster.mesos_py = cluster.mesos_py, (release.python, "-m", "mesos_py.cli")
     with cluster:
         agent = cluster.agent("a", RESOURCES, tasks_on_exit="keep", **FLAGS)
         live.use_python(agent, release.python).start()
@@ -36,6 +37,7 @@ def test_running_container_and_cached_image_survive_an_upgrade(tmp_path, release
         upgrade(cluster.master)
         cluster.wait_for_agent("a", "connected")
         upgrade(agent)
+        cluster.mesos_py = current
 
         # No container uses this image, and the registry is down.
         assert output_of(cluster, "run", "--image", idle, *PRIVATE, "cat /name") == "idle"
@@ -53,7 +55,6 @@ def test_running_container_and_cached_image_survive_an_upgrade(tmp_path, release
         output_of(cluster, "job", "status", "--wait", job)
         assert output_of(cluster, "job", "logs", job) == "busy"
         until(lambda: not list(agent.work_dir.glob("bundles/*")))
-        # Otherwise the cluster takes the master's job scheduler for a task, and waits for it.
         assert agent.stop() == 0
 
 

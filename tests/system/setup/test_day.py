@@ -176,9 +176,9 @@ def fill_cluster_with_sweep_and_add_urgent_job(day):
 def see_queue(day):
     rows = (
         r"Free: 0 GPUs",
-        r"@bob +train +1 +2 GPUs.* h \d+ min +running",
-        r"@cleo +sweep +3 +3 GPUs.* min.* running",
-        r"@cleo +urgent .* 8 h +starts in about .*\n.*@cleo +sweep +2 ",
+        r"@bob +train +running +1 +2 GPUs.* h \d+ min",
+        r"@cleo +sweep +running +3 +3 GPUs.* min",
+        r"@cleo +urgent .* 8 h +starts in about .*\n.*@cleo +sweep +waiting +2 ",
     )
     day.until_shown("ann", "mesos-py queue", "".join(f"(?=(?s:.*){row})" for row in rows))
 

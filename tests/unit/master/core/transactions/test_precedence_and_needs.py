@@ -1,4 +1,4 @@
-"""Preemption by a framework that also declares needs, as `examples/gang.py` does."""
+"""Preemption by a framework that also declares needs."""
 
 import pytest
 
