@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from mesos_py.base.backoff import ELECTION_TIMEOUT_S, Backoff
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.errors import InvalidValue, Unauthenticated, Unavailable
 from mesos_py.json_client import PROBE, JsonClient
 from mesos_py.model.job_calls import AFTER, LONG_POLL_S, Call, Reply, content_of, make_call
 from mesos_py.model.job_credentials import PROBE_PATH, job_token_in
@@ -113,7 +113,14 @@ class Connection:
             body = {"request_id": os.urandom(16).hex(), **(body or {})}
         request = make_call(method, path, query, body)
         wait_s = LONG_POLL_S if AFTER in request.query else 0.0
-        return self._repeat(lambda: content_of(self._exchange(request, wait_s)), wait_s)
+        while True:
+            certificates = self.identity.tls()
+            try:
+                return self._repeat(lambda: content_of(self._exchange(request, wait_s)), wait_s)
+            except Unauthenticated:
+                # A rotation can replace and revoke the certificate during a long poll.
+                if self.identity.tls() == certificates:
+                    raise
 
     def explain(self, framework_id: str) -> list[str]:
         """Return the master's scheduling diagnostics for a framework, most important first.
