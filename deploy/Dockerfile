@@ -48,8 +48,10 @@ EXPOSE 5050 5060 5061 5052
 # Run agents with `docker run --user root` so that they can start tasks as other users.
 USER 10001:10001
 STOPSIGNAL SIGTERM
-# The daemon's main event loop serves /metrics, so this check detects a hung daemon.
-HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 \
-    CMD ["python3", "-c", "from urllib.request import urlopen; urlopen('http://127.0.0.1:5052/metrics', timeout=4)"]
+# The daemon's main event loop serves /metrics, so this check detects a hung daemon. Docker's timeout
+# includes the start of the check's own interpreter, which takes many seconds on a busy machine. The
+# first success ends the start period, so a long one delays nothing.
+HEALTHCHECK --interval=5s --timeout=60s --start-period=300s --retries=3 \
+    CMD ["python3", "-c", "from urllib.request import urlopen; urlopen('http://127.0.0.1:5052/metrics', timeout=20)"]
 ENTRYPOINT ["mesos-py-entrypoint"]
 CMD ["--help"]

@@ -23,11 +23,11 @@ x-zookeeper: &zookeeper
   restart: unless-stopped
   # A server reports "Mode" only while it is part of a quorum.
   healthcheck:
-    test: ["CMD-SHELL", "echo srvr | nc -w 2 127.0.0.1 2181 | grep -q '^Mode: '"]
+    test: ["CMD-SHELL", "echo srvr | nc -w 20 127.0.0.1 2181 | grep -q '^Mode: '"]
     interval: 5s
-    timeout: 5s
+    timeout: 60s
     retries: 6
-    start_period: 60s
+    start_period: 300s
 
 x-zookeeper-environment: &zookeeper-environment
   ZOO_SERVERS: server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 server.3=zk3:2888:3888;2181
@@ -78,7 +78,7 @@ x-secure-master: &secure-master
       - >-
         import os, ssl; from urllib.request import urlopen;
         context = ssl.create_default_context(cafile='/etc/mesos-py/identity/ca.pem');
-        urlopen(os.environ['HEALTH_URL'], timeout=4, context=context)
+        urlopen(os.environ['HEALTH_URL'], timeout=20, context=context)
   depends_on:
     secure-zk: {condition: service_healthy}
 

@@ -81,7 +81,7 @@ class Compose:
         """Run docker-compose with these arguments and return its output."""
         with self.start(*args) as process:
             out, errors = process.communicate(timeout=_LIMIT_S)
-        assert process.returncode == 0, f"{args}: {out}{errors}"
+        assert process.returncode == 0, f"{args}: {out}{errors}\n{self.describe()}"
         return out
 
     def up(self, agents: int) -> None:
@@ -96,6 +96,17 @@ class Compose:
         found = [self.dockerd.client.inspect_container(row["Id"]) for row in rows]
         number = "com.docker.compose.container-number"
         return sorted(found, key=lambda each: int(each["Config"]["Labels"][number]))
+
+    def describe(self) -> str:
+        """Return each container's state, latest health checks and last lines of output."""
+        client, lines = self.dockerd.client, []
+        for row in client.containers(all=True):
+            found = client.inspect_container(row["Id"])
+            lines.append(f"--- {found['Name']}: {row['Status']}, {found['RestartCount']} restarts")
+            for check in found["State"].get("Health", {}).get("Log", []):
+                lines.append(f"health check at {check['Start']}: {check['Output'][-80:]!r}")
+            lines.append(client.logs(row["Id"], tail=15).decode(errors="replace"))
+        return "\n".join(lines)
 
     def inside(self, docker_id: str, *args: str) -> tuple[int, str]:
         """Run a command in a container and return its exit code and output."""
