@@ -173,6 +173,7 @@ class Launcher:
         if self._warden.client is not None:
             await self._warden.client.close()
         await self._containers.orphans.wait_empty()
+        self._containers.output.close()
         self.supervisors.close(keep=False)
         for container_id in self._containers.tracked:
             self.isolator_runner.cleanup(container_id)
@@ -186,6 +187,7 @@ class Launcher:
         if self._warden.client is not None:
             await self._warden.client.detach()
         self._containers.orphans.detach()
+        self._containers.output.close()
         self.supervisors.close(keep=True)
         await self.isolator_runner.close()
         if self.images is not None:

@@ -1,4 +1,4 @@
-"""Run a task on a pseudo-terminal or on pipes, and copy its output to the sandbox's logs.
+"""Run a task on a pseudo-terminal or with a stdin that clients feed, and pass on its output.
 
 The container's first process becomes a relay, so the streams survive restarts of the
 agent and the warden.  The warden imports this module, so its imports must stay small.
@@ -13,6 +13,7 @@ import resource
 import selectors
 import signal
 import termios
+from collections.abc import Collection
 from typing import Final, NoReturn
 
 from agent.os_level.stdin_socket import StdinServer
@@ -41,17 +42,20 @@ def fork_onto_terminal(rows: int, columns: int, stdin: StdinServer | None = None
         os.dup2(terminal, target)
 
 
-def fork_onto_pipes(stdin: StdinServer | None = None) -> None:
-    """Fork, and return in a child whose stdout and stderr are pipes.
-
-    Unlike a log file, a pipe is not truncated by `> /dev/stdout`.
-    """
-    (out, child_out), (err, child_err) = os.pipe(), os.pipe()
-    child_in = 0 if stdin is None else stdin.open_pipe()
-    _fork({out: 1, err: 2}, [child_out, child_err], stdin)
+def fork_with_stdin(stdin: StdinServer) -> None:
+    """Fork, and return in a child whose stdin is a pipe. The caller feeds it from `stdin`."""
+    child_in = stdin.open_pipe()
+    _fork({}, [], stdin)
     os.dup2(child_in, 0)
-    os.dup2(child_out, 1)
-    os.dup2(child_err, 2)
+
+
+def close_inherited(keep: Collection[int]) -> None:
+    """Close all descriptors of a forked warden, except the standard streams and `keep`."""
+    signal.set_wakeup_fd(-1)
+    inherited = {int(entry.name) for entry in os.scandir("/proc/self/fd")}
+    for fd in inherited - {0, 1, 2, *keep}:
+        with contextlib.suppress(OSError):
+            os.close(fd)
 
 
 def _fork(routes: dict[int, int], child_ends: list[int], stdin: StdinServer | None) -> None:
@@ -61,14 +65,9 @@ def _fork(routes: dict[int, int], child_ends: list[int], stdin: StdinServer | No
     child = os.fork()
     if not child:
         return
-    # No exec closes the warden's descriptors.  The child's ends stay open, so that reads
-    # do not fail when the task closes its streams.
-    signal.set_wakeup_fd(-1)
-    inherited = {int(entry.name) for entry in os.scandir("/proc/self/fd")}
     inputs = () if stdin is None else (stdin.fileno(), stdin.fd)
-    for fd in inherited - {0, 1, 2, *routes, *child_ends, *inputs}:
-        with contextlib.suppress(OSError):
-            os.close(fd)
+    # The child's ends stay open, so that reads do not fail when the task closes its streams.
+    close_inherited(keep={*routes, *child_ends, *inputs})
     selector, exited = selectors.PollSelector(), syscalls.pidfd_open(child)
     for fd in (exited, *routes, *inputs[:1]):
         os.set_blocking(fd, False)

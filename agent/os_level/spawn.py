@@ -21,7 +21,8 @@ import termios
 from typing import Any, Final, NoReturn, NotRequired, TypedDict
 
 from agent.os_level import resolver, sandbox
-from agent.os_level.relay import fork_onto_pipes, fork_onto_terminal
+from agent.os_level.log_pipes import LogPipes
+from agent.os_level.relay import close_inherited, fork_onto_terminal, fork_with_stdin
 from agent.os_level.stdin_socket import StdinServer
 from mesos_py.base import umask
 
@@ -62,10 +63,9 @@ class StartRequest(TypedDict):
     terminal: NotRequired[bool]
     # Rows and columns of a new terminal whose output goes to its stdout.
     tty: NotRequired[tuple[int, int]]
-    # Whether to relay output to the logs through pipes. Ignored with a terminal.
+    # Whether the output reaches the logs through pipes.
     piped: NotRequired[bool]
-    # The path of the Unix socket that accepts input for the task's stdin. Setting it implies
-    # `piped`.
+    # The path of the Unix socket that accepts input for the task's stdin.
     stdin: NotRequired[str]
     # Whether the warden should save this request for command probes.
     probed: NotRequired[bool]
@@ -97,9 +97,15 @@ class Spawner:
     Not thread-safe, because it temporarily changes the working directory.
     """
 
-    def __init__(self, work_dir: str, *, sessions: bool = True) -> None:
-        """Create the spawner. Children get a new session if `sessions`, or else a process group."""
+    def __init__(
+        self, work_dir: str, *, sessions: bool = True, log_pipes: LogPipes | None = None
+    ) -> None:
+        """Create the spawner. Children get a new session if `sessions`, or else a process group.
+
+        `log_pipes` serves the requests that are `piped`.
+        """
         self._sessions = sessions
+        self._log_pipes = log_pipes
         self._root = os.open(work_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         # The default stdin of tasks. A shell opens /dev/null read-only for `command &`, so using
         # O_RDWR here lets the agent tell foreground commands from background ones.
@@ -119,12 +125,13 @@ class Spawner:
             if stdio is None:
                 for name in (sandbox.STDOUT, sandbox.STDERR):
                     fds.append(_open_output(directory, name, request))
-                stdio = (self.null, fds[1], fds[2])
+                if request.get("piped") and self._log_pipes is not None:
+                    fds += _create_pipes(self._log_pipes, fds[1:], request)
+                stdio = (self.null, fds[-2], fds[-1])
             else:
                 # Checks copy their task's request, but have streams of their own.
                 request = request.copy()
                 request.pop("tty", None)
-                request.pop("piped", None)
                 request.pop("stdin", None)
             os.fchdir(directory)
             try:
@@ -136,9 +143,14 @@ class Spawner:
                 os.close(fd)
 
     def _start(self, request: StartRequest, stdio: Stdio, exec_timeout_s: float | None) -> int:
+        if self._log_pipes is not None and (limit := self._log_pipes.earlier_file_limit):
+            # This process has raised its limit for the log pipes, which tasks must not inherit.
+            request = request.copy()
+            request["rlimits"] = [(resource.RLIMIT_NOFILE, *limit), *request["rlimits"]]
         special = request["user"] or request["enter"] or request["namespaces"]
-        relayed = "tty" in request or "stdin" in request or request.get("piped")
-        forked = bool(special or request["rlimits"] or request.get("terminal") or relayed)
+        forked = bool(
+            special or request["rlimits"] or request.get("terminal") or _is_relayed(request)
+        )
         exe, env = request["exe"], request["env"]
         try:
             forked = umask.of_task(env) != umask.USUAL or forked
@@ -179,6 +191,17 @@ def _open_output(directory: int, name: str, request: StartRequest) -> int:
         return sandbox.open_output(directory, name, *request["owner"])
     except OSError as error:
         raise StartError(f"cannot open {name} in the sandbox: {_error_text(error)}") from None
+
+
+def _create_pipes(log_pipes: LogPipes, logs: list[int], request: StartRequest) -> list[int]:
+    try:
+        return log_pipes.create(request["id"], logs, request["owner"])
+    except OSError as error:
+        raise StartError(f"cannot create the pipes for output: {_error_text(error)}") from None
+
+
+def _is_relayed(request: StartRequest) -> bool:
+    return "tty" in request or "stdin" in request
 
 
 def _candidates(exe: str, env: dict[str, str]) -> list[str]:
@@ -288,6 +311,9 @@ def _child(
             os.setsid()
         else:
             os.setpgid(0, 0)
+        if _is_relayed(request):
+            # The relay never calls exec, and its own descriptors must fit under the task's limit.
+            close_inherited(keep={*stdio, writing})
         stage = "cannot create the socket for stdin"
         stdin = StdinServer(request["stdin"]) if "stdin" in request else None
         for file in request["enter"]:
@@ -309,7 +335,7 @@ def _child(
         stage = ""
         for target, source in enumerate(stdio):
             os.dup2(source, target)
-        stage = "cannot open pipes" if request.get("piped") else "cannot attach the terminal"
+        stage = "cannot attach the terminal" if stdin is None else "cannot attach stdin"
         _attach_streams(request, stdin)
         stage = ""
         for each in _TO_DEFAULT:
@@ -341,8 +367,8 @@ def _attach_streams(request: StartRequest, stdin: StdinServer | None) -> None:
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     elif "tty" in request:
         fork_onto_terminal(*request["tty"], stdin)
-    elif request.get("piped") or stdin is not None:
-        fork_onto_pipes(stdin)
+    elif stdin is not None:
+        fork_with_stdin(stdin)
 
 
 def _enter(file: str) -> None:

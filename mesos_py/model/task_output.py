@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from functools import cache
 from typing import Final
 
@@ -15,12 +14,6 @@ MAX_WAIT_S: Final = 30.0
 FOLLOWED_LABEL: Final = "mesos_py.output_followed"
 # A command task with this label writes to pipes instead of directly to its log files.
 PIPED_LABEL: Final = "mesos_py.output_piped"
-_STDIO_PATHS: Final = re.compile(r"/dev/std(out|err)|/(dev|proc/self)/fd/[12]")
-
-
-def needs_pipes(words: Iterable[str]) -> bool:
-    """Return whether a command may reopen its output, which would truncate a log file."""
-    return any(map(_STDIO_PATHS.search, words))
 
 
 def describe_gap(expected: int, found: int) -> str:

@@ -220,8 +220,6 @@ class ImageRuntime:
         request = self._runc_request(request, command)
         namespace = f"/proc/{os.getpid()}/fd/{container.namespaces[name].fileno()}"
         request["namespaces"] = [*request["namespaces"], namespace]
-        # The warden need not create output pipes, because runc always gives the container pipes.
-        request.pop("piped", None)
         return request
 
     def exec_request(

@@ -13,6 +13,7 @@ from agent.checks.command import CommandProbes
 from agent.containers.events import ProbedContainerEvents
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.nested.nested_processes import NestedProcesses
+from agent.containers.posix.piped_output import PipedOutput
 from agent.containers.recovery.orphans import Orphans
 from agent.containers.signals import TaskSignals
 from agent.containers.stdin import StdinSockets
@@ -28,6 +29,7 @@ from agent.core.tasks.returns import RESTARTED
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import Limitation
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level.log_pipes import RETRY_S
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
@@ -43,7 +45,8 @@ class Phase(enum.Enum):
     PREPARING = enum.auto()
     STARTING = enum.auto()
     RUNNING = enum.auto()
-    # The warden has reported the exit, but isolators may still hold processes.
+    # The warden has reported the exit, but isolators may still hold processes, or the logs may
+    # still be incomplete.
     ENDING = enum.auto()
 
 
@@ -93,6 +96,7 @@ class Containers:
         # Containers listed in `warden.ends` whose results are not yet checkpointed.
         self.saved_results: set[str] = set()
         self.stdin = StdinSockets(work_dir)
+        self.output = PipedOutput(work_dir)
         self.supervisors = Supervisors(work_dir, self._on_supervisor_report)
         self.orphans = Orphans(self.ended, events.flush_container_events)
         self.isolator_runner = IsolatorRunner([])
@@ -259,6 +263,7 @@ class Containers:
             self._events.flush_container_events()
 
     def fail(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
+        self.output.finish(container_id)
         if self.tracked.pop(container_id, None) is not None:
             self.probes.forget(container_id)
             self.stdin.forget(container_id)
@@ -274,16 +279,25 @@ class Containers:
         if container.phase is Phase.ENDING:
             return
         container.phase = Phase.ENDING
-        if not self.isolator_runner.active:
-            self._finish(container_id, exit, None)
-            return
+        self.output.finish(container_id)
+
+        def finish_when_written(limitation: Limitation | None) -> None:
+            # Readers take the exit to mean that the logs are complete. Only a kill does not wait,
+            # and the rest of the output then follows when the disk has room.
+            if container.signal is Signal.KILL or self.output.is_written(container_id):
+                self._finish(container_id, exit, limitation)
+            else:
+                asyncio.get_running_loop().call_later(RETRY_S, gone, limitation)
 
         def gone(limitation: Limitation | None) -> None:
-            self._finish(container_id, exit, limitation)
+            finish_when_written(limitation)
             self._events.flush_container_events()
 
-        self.isolator_runner.read_cgroups(container_id, container.add_cgroup_usage)
-        self.isolator_runner.end(container_id, gone)
+        if self.isolator_runner.active:
+            self.isolator_runner.read_cgroups(container_id, container.add_cgroup_usage)
+            self.isolator_runner.end(container_id, gone)
+        else:
+            finish_when_written(None)
 
     def _finish(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
         """Clean up an exited container and report its exit, after any isolator `limitation`."""

@@ -189,10 +189,11 @@ class Launches:
         if spec.container is not None and spec.container.HasField("tty_info"):
             size = spec.container.tty_info.window_size
             request["tty"] = (size.rows, size.columns)
-        elif spec.has_label(PIPED_LABEL):
-            request["piped"] = True
         if spec.has_label(STDIN_LABEL):
             request["stdin"] = self._containers.stdin.reserve(spec.container_id)
+        # The relay of a terminal would exit at a failed write to a log file.
+        if spec.has_label(PIPED_LABEL) or "tty" in request or "stdin" in request:
+            request["piped"] = True
         if (images := self._containers.images_of(spec.container_id)) is None:
             self._containers.probes.about_to_start(request, spec.holders)
         if sidecars.processes_in(spec):

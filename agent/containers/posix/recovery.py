@@ -34,6 +34,7 @@ async def recover(c: Containers, saved: Sequence[SavedContainer]) -> None:
         # Signals requested during recovery are recorded now and sent afterwards.
         c.tracked[each.container_id] = TrackedContainer(each.container_id, each.sandbox)
     c.stdin.recover(c.tracked)
+    c.output.recover(c.tracked)
     c.supervisors.recover(c.tracked)
     for request in c.supervisors.probed_requests():
         c.probes.restore(request)
@@ -55,6 +56,10 @@ async def recover(c: Containers, saved: Sequence[SavedContainer]) -> None:
     for message in known.usage:
         c.handle_message(message)
     for each in saved:
+        if known.alive is None or not (
+            each.container_id in known.alive or each.container_id in known.results
+        ):
+            c.output.adopt(each.container_id, each.sandbox)
         _recover_container(c, each, outcomes[each.container_id])
     _drop_unknown(c, {each.container_id for each in saved}, known)
     # New warden messages can arrive from here on.
@@ -111,6 +116,9 @@ def adopt_all(c: Containers) -> None:
     for container in list(c.tracked.values()):
         if container.container_id in c.orphans:
             continue
+        c.output.adopt(container.container_id, container.sandbox)
+        if container.phase is Phase.ENDING:
+            c.output.finish(container.container_id)
         if container.phase is Phase.STARTING:
             _resolve_start(c, container)
         if container.phase is Phase.RUNNING:

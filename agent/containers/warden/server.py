@@ -2,11 +2,12 @@
 
 Each agent runs one, as `python -m agent.containers.warden`. As the parent and subreaper of all
 tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
-reports exits to the next agent. It also signals the processes of stopping tasks, parents first.
+reports exits to the next agent. It also copies the output of tasks from their pipes to their logs,
+and signals the processes of stopping tasks, parents first.
 See docs/internals/decisions/0002-warden.md.
 
 The warden is single-threaded and must stay small, so it may only depend on the standard library and
-`syscalls`, `prctl` and `consumption` of `mesos_py.base`.
+a few small modules of `mesos_py`.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from typing import Any, Final, cast
 
 from agent.containers.warden import protocol
 from agent.containers.warden.probes import Probes
+from agent.os_level.log_pipes import LogPipes
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     OOM_SCORE,
@@ -76,7 +78,8 @@ class Warden:
         # Earliest time to retry saving the results.
         self._next_save_s = 0.0
         self._unpacker = protocol.Unpacker()
-        self._spawner = Spawner(work_dir)
+        self._log_pipes = LogPipes(work_dir)
+        self._spawner = Spawner(work_dir, log_pipes=self._log_pipes)
         self._processes = Processes()
         # Queued starts. A signal cancels one by removing its id from `_waiting`.
         self._starts: deque[StartRequest] = deque()
@@ -111,6 +114,9 @@ class Warden:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         # Each selector key's data is its callback.
         self._selector.register(woken, selectors.EVENT_READ, lambda _: self._woken(woken))
+        self._selector.register(
+            self._log_pipes, selectors.EVENT_READ, lambda _: self._log_pipes.copy()
+        )
         self._set_link(self._first_link)
         if self._on_agent_loss is OnAgentLoss.WAIT:
             self._listener = _listen(self._work_dir)
@@ -159,7 +165,7 @@ class Warden:
     def _is_idle(self) -> bool:
         # Docker containers are not in `_processes`, so also check whether the warden still has to
         # stop one.
-        return not (len(self._processes) or len(self._stops))
+        return not (len(self._processes) or len(self._stops) or self._log_pipes.has_unwritten)
 
     def _woken(self, woken: socket.socket) -> None:
         woken.recv(4096)
@@ -228,7 +234,7 @@ class Warden:
         self._replies.clear()
         self._kill_probes(self._probes.all())
         for container_id, status in (self._delayed | self._outlived).items():
-            self._results[container_id] = ["ended", container_id, status]
+            self._result(["ended", container_id, status])
         self._delayed.clear()
         self._outlived.clear()
         for container_id in self._waiting:
@@ -252,6 +258,7 @@ class Warden:
 
     def _close(self) -> None:
         self._done = True
+        self._log_pipes.finish_all()
         # After a wipe, the name may belong to the socket of the next agent's warden.
         if self._listener is not None and not self._is_socket_deleted():
             _unlink_socket(self._work_dir)
@@ -431,6 +438,7 @@ class Warden:
             self._result(["ended", container_id, status])
 
     def _result(self, answer: list[Any]) -> None:
+        self._log_pipes.finish(answer[1])
         self._results[answer[1]] = answer
         if self._link is not None:
             self._replies.extend(self._with_usage(answer))

@@ -9,7 +9,7 @@ from frameworks.flow.core.jobs import JobSpec
 from mesos_py.builders.containers import docker_container, fit
 from mesos_py.builders.tasks import uri
 from mesos_py.cell.transaction import Transaction
-from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
+from mesos_py.model.task_output import PIPED_LABEL
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.overlap import without
 from mesos_py.resources.usable import take_any, usable
@@ -31,8 +31,7 @@ def template_of(job: JobSpec) -> bytes:
     else:
         command.shell, command.value = False, job.command[0]
         command.arguments.extend(job.command)
-    if needs_pipes([command.value, *command.arguments]):
-        task.labels.labels.add(key=PIPED_LABEL)
+    task.labels.labels.add(key=PIPED_LABEL)
     for key, value in job.labels.items():
         task.labels.labels.add(key=key, value=value)
     if job.time_limit_s is not None:

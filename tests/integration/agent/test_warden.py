@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import signal
 import subprocess
 import sys
@@ -373,3 +374,42 @@ def test_warden_imports_no_heavy_modules():
         text=True,
     )
     assert (done.returncode, done.stderr) == (0, "")
+
+
+# ---- Pipes to the logs --------------------------------------------------------------
+
+
+@ways
+def test_piped_output_is_in_the_log_and_the_pipes_are_gone_when_the_exit_is_reported(warden, way):
+    _, status = warden.run("t", *sh("seq 100000; echo end > /dev/stdout"), piped=True, **way)
+
+    assert status == 0
+    assert warden.output("t").split() == [*map(str, range(1, 100_001)), "end"]
+    assert not list((warden.work_dir / "pipes").iterdir())
+
+
+def test_piped_command_that_cannot_start_leaves_no_pipes(warden):
+    warden.start("t", "/no/such/program", piped=True)
+
+    assert "cannot run" in warden.receive("failed", "t")
+    assert not list((warden.work_dir / "pipes").iterdir())
+
+
+def test_output_to_a_deleted_log_takes_no_disk_space(warden):
+    script = "exec 3<stdout; rm stdout; head -c 9000000 /dev/zero; stat -Lc %s /dev/fd/3 >&2"
+    warden.run("t", *sh(script), piped=True)
+
+    assert (warden.sandbox("t") / "stderr").read_text() == "0\n"
+
+
+def test_pipes_may_exceed_the_wardens_open_file_limit_and_tasks_keep_that_limit(warden):
+    warden.run("first")
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.prlimit(warden.process.pid, resource.RLIMIT_NOFILE, (64, hard))
+    for number in range(40):
+        warden.start(f"t{number}", "/bin/sleep", "600", piped=True)
+        warden.receive("started", f"t{number}")
+
+    for name, more in {"plain": {}, "terminal": {"tty": (24, 80)}}.items():
+        assert warden.run(name, *sh("ulimit -n"), piped=True, **more)[1] == 0
+        assert warden.output(name).split() == ["64"]

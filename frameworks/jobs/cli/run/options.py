@@ -344,8 +344,7 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
     click.option(
         "--pipe/--no-pipe",
         default=None,
-        help="Give the command pipes instead of log files, which `> /dev/stdout` would truncate.  "
-        "[default: if COMMAND names /dev/stdout or /dev/stderr]",
+        help="Give the command pipes, or the log files themselves.  [default: pipes]",
     ),
     # Eager, because other options print notes while they are parsed.
     click.option(

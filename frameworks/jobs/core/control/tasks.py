@@ -27,7 +27,7 @@ from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.stopping import ordered_stop
 from mesos_py.model.streams import ATTACHABLE
 from mesos_py.model.task_input import STDIN_LABEL
-from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL, needs_pipes
+from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.model.work_names import SUBMISSION_LABEL
 from mesos_py.resources import Resources
@@ -90,9 +90,7 @@ def template_of(version: Version, job_name: str = "") -> TaskInfo:
         info.container.type, window = ContainerInfo.MESOS, info.container.tty_info.window_size
         window.rows, window.columns = 24, 80
         info.labels.labels.add(key=STDIN_LABEL, value=ATTACHABLE)
-    commands = [task.command, *(each.command for each in task.setup + task.sidecars)]
-    may_reopen = any(needs_pipes([e] if isinstance(e, str) else e) for e in commands if e)
-    if may_reopen if task.pipe is None else task.pipe:
+    if task.pipe:
         info.labels.labels.add(key=PIPED_LABEL)
     return info
 
@@ -215,6 +213,8 @@ def _instance_variables(version: Version, run: Run | None, attempt: Attempt) -> 
         "MESOS_PY_JOB": version.spec.name,
         "MESOS_PY_INSTANCE": str(attempt.index),
         "HOST": attempt.host,
+        # Python would otherwise hold back what it prints, and lose it when the task is stopped.
+        "PYTHONUNBUFFERED": "1",
     }
     if numbers:
         env |= {"PORT": numbers[0], "PORTS": ",".join(numbers)}

@@ -72,8 +72,8 @@ class TaskSpec:
     has_terminal: bool
     has_venv: bool
     outputs: tuple[str, ...]
-    # Whether the task writes to pipes. If None, the command's text decides.
-    pipe: bool | None
+    # Whether the task writes to pipes instead of directly to its log files.
+    pipe: bool
 
     @cached_property
     def gang(self) -> Gang | None:
@@ -156,7 +156,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         has_terminal=fields.boolean("terminal", job.get("terminal", False)),
         has_venv=has_venv(job),
         outputs=parse_outputs(job),
-        pipe=fields.boolean("pipe", job["pipe"]) if "pipe" in job else None,
+        pipe=fields.boolean("pipe", job["pipe"]) if "pipe" in job else True,
     )
 
 

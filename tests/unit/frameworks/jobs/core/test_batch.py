@@ -231,10 +231,10 @@ def test_index_with_a_volume_overtakes_those_without_and_they_still_run():
     assert (indices(world), world.status("work")["waiting"]) == ([3, 39], 38)
 
 
-def test_command_that_opens_dev_stdout_gets_pipes():
+def test_task_gets_pipes_by_default():
     world = World(1)
 
-    world.apply(batch(command="date > /dev/stdout"))
+    world.apply(batch(command="./job.sh"))
 
     assert world.until(world.alive)[0].spec.has_label(PIPED_LABEL)
 

@@ -80,10 +80,10 @@ def test_retry_delay_doubles_up_to_a_minute_across_restarts(delay, expected):
     assert pauses == pytest.approx(expected, abs=0.5)
 
 
-@pytest.mark.parametrize(("command", "pipe"), [("work", True), ("work >/dev/stdout", False)])
-def test_pipe_field_overrides_what_the_command_suggests(command, pipe):
+@pytest.mark.parametrize("pipe", [True, False])
+def test_pipe_field_decides_whether_the_task_gets_pipes(pipe):
     world = World(1)
-    world.apply(batch(command=command, pipe=pipe))
+    world.apply(batch(command="work", pipe=pipe))
     [process] = running(world)
     assert any(each.key == PIPED_LABEL for each in process.info.labels.labels) == pipe
 

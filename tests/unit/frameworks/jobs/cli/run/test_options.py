@@ -245,11 +245,10 @@ def test_gang_is_pausable_only_on_request_and_as_one_unit(run, gang):
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("true", set()),
-        ("'echo x > /dev/stderr'", {PIPED_LABEL}),
+        ("true", {PIPED_LABEL}),
         ("--no-pipe 'echo x > /dev/stderr'", set()),
         ("--pipe true", {PIPED_LABEL}),
-        ("-i cat", {STDIN_LABEL}),
+        ("-i cat", {PIPED_LABEL, STDIN_LABEL}),
     ],
 )
 def test_task_is_labelled_for_its_output_and_input(task, line, expected):

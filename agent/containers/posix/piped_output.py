@@ -1,0 +1,51 @@
+"""The agent's side of the pipes between tasks and their logs, which the warden normally copies."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from agent.os_level import log_pipes
+
+
+class PipedOutput:
+    """Tells whether a container's logs are complete, and copies for containers without a warden."""
+
+    def __init__(self, work_dir: str) -> None:
+        self._work_dir = work_dir
+        self._adopted: log_pipes.LogPipes | None = None
+
+    def recover(self, known: Collection[str]) -> None:
+        """Delete the pipes that belong to none of the `known` containers, as after a reboot."""
+        for path in Path(self._work_dir, log_pipes.DIRECTORY).glob("*"):
+            if path.stem not in known:
+                with contextlib.suppress(OSError):
+                    path.unlink()
+
+    def adopt(self, container_id: str, sandbox: Sequence[str]) -> None:
+        """Copy the output of a container that no warden knows. Does nothing if it has no pipes."""
+        if self.is_written(container_id):
+            return
+        if self._adopted is None:
+            self._adopted = log_pipes.LogPipes(self._work_dir)
+            asyncio.get_running_loop().add_reader(self._adopted, self._adopted.copy)
+        self._adopted.adopt(container_id, sandbox)
+
+    def finish(self, container_id: str) -> None:
+        """Copy the last output of an adopted container that has exited."""
+        if self._adopted is not None:
+            self._adopted.finish(container_id)
+
+    def is_written(self, container_id: str) -> bool:
+        """Return whether all output of an exited container is in its logs."""
+        paths = log_pipes.paths_of(container_id)
+        return not any(os.access(f"{self._work_dir}/{each}", os.F_OK) for each in paths)
+
+    def close(self) -> None:
+        if self._adopted is not None:
+            asyncio.get_running_loop().remove_reader(self._adopted)
+            self._adopted.close()
+            self._adopted = None
