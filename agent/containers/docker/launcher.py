@@ -409,7 +409,14 @@ class DockerLauncher:
         )
         found = await retry_forever(lambda: self._engine.inspect(docker_id))
         tty = found is not None and found.tty
-        copier = container.copier = LogCopier(self._engine, docker_id, files, self._files, tty=tty)
+        copier = container.copier = LogCopier(
+            self._engine,
+            docker_id,
+            files,
+            self._files,
+            lambda: container.signal is Signal.KILL,
+            tty=tty,
+        )
         await copier.start(resume=resume, terminal=self.stdin.terminal(container.container_id))
         if found is not None:
             self._control.locate(container, found)

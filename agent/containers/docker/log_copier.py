@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import functools
 import time
 from collections.abc import Callable
@@ -28,7 +29,11 @@ _LAST_TRIES: Final = 5
 
 
 class LogCopier:
-    """Copies one container's output. Data that cannot be written is dropped and counted."""
+    """Copies one container's output.
+
+    While the disk is full, the copying waits, unless `is_killed` says that the container must end.
+    Other data that cannot be written is dropped and counted.
+    """
 
     def __init__(
         self,
@@ -36,6 +41,7 @@ class LogCopier:
         docker_id: str,
         files: OutputFiles,
         threads: Executor,
+        is_killed: Callable[[], bool],
         *,
         tty: bool = False,
     ) -> None:
@@ -44,7 +50,10 @@ class LogCopier:
         self._docker_id = docker_id
         self._files = files
         self._threads = threads
+        self._is_killed = is_killed
         self._positions = Positions()
+        # The data for stdout and stderr that `_positions` has passed, but the files still lack.
+        self._unwritten = [bytearray(), bytearray()]
         self._saved_s = 0.0
         self._following: asyncio.Task[None] | None = None
         self._ended = asyncio.Event()
@@ -69,10 +78,12 @@ class LogCopier:
         """Copy an exited container's remaining output, unless dockerd has `removed` it."""
         self._ended.set()
         if self._following is not None:
+            await self._wait_for_room()
             await asyncio.wait([self._following], timeout=0 if removed else DRAIN_TIMEOUT_S)
             await self.cancel()
         if not removed and not self._attached:
             await self._read_the_rest()
+        await self._write_unwritten()
         await self._run(self._files.forget)
 
     async def _read_the_rest(self) -> None:
@@ -85,6 +96,8 @@ class LogCopier:
                 break
             except (EngineError, ValueError, TimeoutError) as error:
                 log.warning("failed to read final output", container=self._docker_id, error=error)
+                await self.cancel()
+                await self._write_unwritten()
                 await asyncio.sleep(RETRY_S)
 
     async def cancel(self) -> None:
@@ -109,8 +122,7 @@ class LogCopier:
     async def _copy_terminal(self, terminal: asyncio.StreamReader) -> None:
         with contextlib.suppress(ConnectionError):
             while data := await terminal.read(_TERMINAL_BYTES):
-                self._writing = self._run(functools.partial(self._write, [data, b""]))
-                await asyncio.shield(self._writing)
+                await self._store(functools.partial(list, (data, b"")))
 
     async def _copy(self, *, follow: bool) -> None:
         """Copy the log from the current position until the stream closes."""
@@ -137,33 +149,53 @@ class LogCopier:
         return True
 
     async def _process_entries(self, entries: Callable[[], list[Entry]]) -> None:
-        """Parse and write entries in a thread, so heavy output does not block the event loop."""
-        self._writing = self._run(lambda: self._write(self._positions.take(entries())))
+        await self._store(lambda: self._positions.take(entries()))
+
+    async def _store(self, pieces: Callable[[], list[bytes]]) -> None:
+        """Get and write output in a thread, so that heavy output does not block the event loop."""
+        self._writing = self._run(lambda: self._write(pieces()))
         # An interrupted write would leave the position wrong.
         await asyncio.shield(self._writing)
+        await self._write_unwritten()
+
+    async def _write_unwritten(self) -> None:
+        while any(self._unwritten):
+            await asyncio.sleep(RETRY_S)
+            self._writing = self._run(lambda: self._write([b"", b""]))
+            await asyncio.shield(self._writing)
+
+    async def _wait_for_room(self) -> None:
+        """Wait while the following task retries a write, so that no timeout ends that task."""
+        assert self._following is not None
+        while any(self._unwritten) and not self._following.done():
+            await asyncio.wait([self._following], timeout=RETRY_S)
 
     def _write(self, pieces: list[bytes]) -> None:
         """Append output and periodically save the position. Blocks; calls never overlap."""
-        if not any(pieces):
+        for unwritten, piece in zip(self._unwritten, pieces, strict=True):
+            unwritten += piece
+        if not any(self._unwritten):
             return
         try:
-            sizes = self._files.append(pieces)
+            sizes = self._files.append(self._unwritten)
             if time.monotonic() - self._saved_s > SAVE_INTERVAL_S:
                 self._saved_s = time.monotonic()
                 self._files.save_position(self._positions.to_text(sizes))
         except OSError as error:
-            lost = sum(map(len, pieces))
+            if error.errno in (errno.ENOSPC, errno.EDQUOT) and not self._is_killed():
+                return
+            lost, self._unwritten = sum(map(len, self._unwritten)), [bytearray(), bytearray()]
             self.lost_bytes += lost
             log.warning("output lost", container=self._docker_id, bytes=lost, error=error)
 
     def _init_position(self) -> None:
         """Save the initial position. Existing log content was written by the fetcher."""
         with contextlib.suppress(OSError):
-            self._files.save_position(self._positions.to_text(self._files.append([b"", b""])))
+            self._files.save_position(self._positions.to_text(self._files.append(self._unwritten)))
 
     def _load_position(self) -> None:
         try:
-            sizes = self._files.append([b"", b""])
+            sizes = self._files.append(self._unwritten)
         except OSError:
             return
         self._positions = Positions.resumed(self._files.load_position(), sizes)

@@ -242,8 +242,11 @@ class OutputFiles:
         self._parts = parts
         self._position_path = position_path
 
-    def append(self, pieces: list[bytes]) -> list[int]:
-        """Append to stdout and stderr, and return their new sizes. Raises OSError."""
+    def append(self, pieces: list[bytearray]) -> list[int]:
+        """Move `pieces` to the ends of stdout and stderr, and return the files' new sizes.
+
+        Raises OSError. The pieces then hold the data that was not written.
+        """
         sizes = []
         with sandbox.open_root(self._work_dir) as root:
             with sandbox.closing(sandbox.open_directory(root, self._parts)) as here:
@@ -251,7 +254,8 @@ class OutputFiles:
                 for name, data in zip(STREAMS, pieces, strict=True):
                     fd = sandbox.open_output(here, name, owner.st_uid, owner.st_gid)
                     with sandbox.closing(fd):
-                        _write(fd, data)
+                        while data:
+                            del data[: os.write(fd, data)]
                         sizes.append(os.fstat(fd).st_size)
         return sizes
 
@@ -271,9 +275,3 @@ class OutputFiles:
     def forget(self) -> None:
         with contextlib.suppress(OSError):
             os.unlink(self._position_path)  # noqa: PTH108
-
-
-def _write(fd: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(fd, view) :]

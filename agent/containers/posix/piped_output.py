@@ -9,6 +9,9 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from agent.os_level import log_pipes
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.containers")
 
 
 class PipedOutput:
@@ -29,10 +32,14 @@ class PipedOutput:
         """Copy the output of a container that no warden knows. Does nothing if it has no pipes."""
         if self.is_written(container_id):
             return
-        if self._adopted is None:
-            self._adopted = log_pipes.LogPipes(self._work_dir)
-            asyncio.get_running_loop().add_reader(self._adopted, self._adopted.copy)
-        self._adopted.adopt(container_id, sandbox)
+        try:
+            if self._adopted is None:
+                self._adopted = log_pipes.LogPipes(self._work_dir)
+                asyncio.get_running_loop().add_reader(self._adopted, self._adopted.copy)
+            self._adopted.adopt(container_id, sandbox)
+        except OSError as error:
+            # The other containers must still be recovered.
+            log.error("cannot copy a task's output", container=container_id, error=error)
 
     def finish(self, container_id: str) -> None:
         """Copy the last output of an adopted container that has exited."""

@@ -1,11 +1,13 @@
 """The Docker launcher on a real dockerd: container lifecycle and failure handling."""
 
 import asyncio
+import errno
 import shlex
 
 import pytest
 
 from agent.containers.docker.launcher import GONE
+from agent.containers.docker.logs import OutputFiles
 from agent.containers.posix.containers import STOPPED
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
@@ -50,6 +52,24 @@ async def test_large_and_final_docker_output_is_fully_copied_to_the_sandbox(here
     assert await ended(here) == OK
     assert here.output() == "".join(f"{n}\n" for n in range(1, 50_001)) + "end"
     assert here.output(name="stderr") == "err\n"
+
+
+async def test_docker_output_waits_for_a_full_disk_and_is_then_complete(here, monkeypatch):
+    append, failures = OutputFiles.append, [OSError(errno.ENOSPC, "full")] * 3
+
+    def append_a_part_and_fail(files, pieces):
+        if not (pieces[0] and failures):
+            return append(files, pieces)
+        append(files, [pieces[0][:1], bytearray()])
+        del pieces[0][:1]
+        raise failures.pop()
+
+    monkeypatch.setattr(OutputFiles, "append", append_a_part_and_fail)
+    here.launcher.launch(container_spec("seq 1 50000"))
+
+    assert await ended(here) == OK
+    assert not failures
+    assert here.output() == "".join(f"{n}\n" for n in range(1, 50_001))
 
 
 async def test_lines_longer_than_dockers_log_chunks_are_not_split(here):

@@ -196,8 +196,8 @@ def test_docker_log_resume_after_sandbox_file_rotation_writes_only_new_entries()
 def test_docker_log_append_writes_output_and_returns_the_file_sizes(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     files = OutputFiles(str(tmp_path), ("a", "b"), str(tmp_path / "note"))
-    assert files.append([b"one", b""]) == [3, 0]
-    assert files.append([b"two", b"err"]) == [6, 3]
+    assert files.append([bytearray(b"one"), bytearray()]) == [3, 0]
+    assert files.append([bytearray(b"two"), bytearray(b"err")]) == [6, 3]
     assert (tmp_path / "a/b/stdout").read_bytes() == b"onetwo"
 
 
@@ -207,7 +207,7 @@ def test_symlink_in_place_of_an_output_file_is_not_followed(tmp_path):
     (tmp_path / "a" / "stdout").symlink_to(tmp_path / "secret")
     files = OutputFiles(str(tmp_path), ("a",), str(tmp_path / "note"))
     with pytest.raises(OSError):  # noqa: PT011
-        files.append([b"x", b""])
+        files.append([bytearray(b"x"), bytearray()])
     assert (tmp_path / "secret").read_text() == ""
 
 
