@@ -12,7 +12,7 @@ import errno
 import os
 import stat
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Generator, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import grpc.aio
 
-from agent.api import archive
+from agent.api import archive, unwritten_output
 from agent.api.access.logins import ExecutorCaller, Logins
 from agent.api.access.sandboxes import MayRead, audited, may_read, open_checked, owner_of
 from agent.api.inotify import FileWatcher
@@ -38,6 +38,7 @@ from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unava
 from mesos_py.model import sandbox_archive
 from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.model.streams import REPLAY_BYTES
+from mesos_py.model.task_output import FILES
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.telemetry import logs
@@ -215,7 +216,10 @@ class FileService(AgentFilesServicer):
         check_id("task_id", key[1])
         forgotten = self._forgotten(key, request)
         if request.path.startswith(sandbox_archive.PREFIX):
-            records = self._archive(key, forgotten or self._find(key), request, allowed)
+            location = forgotten or self._find(key)
+            # Only wait here. The archive reports an incomplete log, and still has the other files.
+            await self._is_unwritten(location, FILES)
+            records = self._archive(key, location, request, allowed)
             async with contextlib.aclosing(archive.stream(records)) as chunks:
                 async for chunk in chunks:
                     yield chunk
@@ -223,12 +227,15 @@ class FileService(AgentFilesServicer):
         parts = checked_path(request.path)
         if forgotten or not request.follow:
             location = forgotten or self._find(key)
+            is_cut = await self._is_unwritten(location, [request.path])
             file = await open_in_thread(partial(self._open, key, location, parts, allowed))
             try:
                 first, _, end = await asyncio.to_thread(file.bounds)
                 at = _resolve_offset(first, end, request.offset)
                 async for chunk in _read_chunks(file, at, end, request.length):
                     yield chunk
+                if is_cut and not 0 < request.length <= end - at:
+                    raise Refused(unwritten_output.REASON)
             finally:
                 file.close()
             return
@@ -273,9 +280,15 @@ class FileService(AgentFilesServicer):
         wants_outputs = request.path == sandbox_archive.OUTPUTS
         parts = checked_path(path) if path and not wants_outputs else []
         with self._sandbox(key, location) as (directory, container_id):
+
+            def open_whole(names: list[str]) -> LogFile:
+                path = "/".join(names)
+                if path in FILES and unwritten_output.is_unwritten(self._work_dir, location, path):
+                    raise Refused(unwritten_output.REASON)
+                return self._open_in(directory, container_id, location, allowed, names)
+
             archiver = archive.Archiver(
-                partial(self._open_in, directory, container_id, location, allowed),
-                partial(_open_directory, directory, location, allowed),
+                open_whole, partial(_open_directory, directory, location, allowed)
             )
             if wants_outputs:
                 kept = outputs.read(self._work_dir, container_id)
@@ -305,6 +318,7 @@ class FileService(AgentFilesServicer):
                     changed.clear()
                     # Check before reading, so that the task's final output is not missed.
                     ended = self._ended(key)
+                    is_cut = ended and await self._is_unwritten(self._find(key), ["/".join(parts)])
                     _, cut, end = await asyncio.to_thread(file.bounds)
                     if end < at:
                         at = cut  # the file was truncated
@@ -317,6 +331,8 @@ class FileService(AgentFilesServicer):
                             left -= len(chunk.data)
                             if not left:
                                 return
+                    if is_cut:
+                        raise Refused(unwritten_output.REASON)
                     if ended:
                         return
                     await _wait_for_change(changed, POLL_INTERVAL_S)
@@ -340,6 +356,12 @@ class FileService(AgentFilesServicer):
                 elif location is None or location.ended:
                     raise
             await _wait_for_change(changed, OPEN_RETRY_S)
+
+    async def _is_unwritten(self, location: SandboxLocation | None, paths: Collection[str]) -> bool:
+        """Return whether one of `paths` is a log that stays incomplete after a short wait."""
+        is_unwritten = partial(unwritten_output.is_unwritten, self._work_dir, location)
+        names = [name for name in FILES if name in paths]
+        return await unwritten_output.wait_briefly(lambda: any(map(is_unwritten, names)))
 
     def _ended(self, key: TaskKey) -> bool:
         location = self._find(key)

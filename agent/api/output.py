@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from agent.api import unwritten_output
 from agent.api.access.sandboxes import MayRead, SandboxDenied
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
@@ -84,12 +85,27 @@ class OutputReader:
         _validate(request)
         reuse_response_buffers()
         if not request.wait_seconds:
-            return await asyncio.to_thread(self._read_all, self._cursors(request, allowed))
+            return await self._read_now(self._cursors(request, allowed))
         self._waiting += len(request.cursors)
         try:
             return OutputResponse(ready=await self._wait(request, allowed))
         finally:
             self._waiting -= len(request.cursors)
+
+    async def _read_now(self, cursors: list[_Cursor]) -> OutputResponse:
+        response = await asyncio.to_thread(self._read_all, cursors)
+        cut = [
+            cursors[each.cursor]
+            for each in response.chunks
+            if each.error == unwritten_output.REASON
+        ]
+        if not cut:
+            return response
+        await unwritten_output.wait_briefly(lambda: any(map(self._is_unwritten, cut)))
+        return await asyncio.to_thread(self._read_all, cursors)
+
+    def _is_unwritten(self, cursor: _Cursor) -> bool:
+        return unwritten_output.is_unwritten(self._work_dir, cursor.location, cursor.name)
 
     def _cursors(self, request: OutputRequest, allowed: MayRead) -> list[_Cursor]:
         cursors = []
@@ -140,7 +156,9 @@ class OutputReader:
 
     def _read_one(self, cursor: _Cursor, limit: int) -> OutputResponse.Chunk | None:
         """Read the next chunk, or return None if a running task has written nothing new."""
-        if self._unchanged(cursor):
+        # Check before reading, because the missing output may be written meanwhile.
+        is_unwritten = self._is_unwritten(cursor)
+        if not is_unwritten and self._unchanged(cursor):
             return OutputResponse.Chunk(offset=cursor.offset, last=True) if cursor.ended else None
         try:
             file = self._open_log(cursor.key, cursor.location, [cursor.name], cursor.allowed)
@@ -158,7 +176,9 @@ class OutputReader:
             at, data = file.read(at, min(limit, end - at))
             chunk = OutputResponse.Chunk(offset=at, data=data)
             chunk.last = cursor.ended and at + len(data) >= end
-            if chunk.last and file.lossy:
+            if chunk.last and is_unwritten:
+                chunk.error = unwritten_output.REASON
+            elif chunk.last and file.lossy:
                 chunk.error = "rotation truncated the file while the task was writing to it"
         return chunk if data or cursor.ended or at != cursor.offset else None
 

@@ -35,9 +35,13 @@ _NAMES: Final = (sandbox.STDOUT, sandbox.STDERR)
 _OPEN: Final = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
+def path_of(container_id: str, name: str) -> str:
+    """Return the path of the pipe to the log `name`, relative to the work directory."""
+    return f"{DIRECTORY}/{container_id}.{name}"
+
+
 def paths_of(container_id: str) -> list[str]:
-    """Return the paths of a container's two pipes, relative to the work directory."""
-    return [f"{DIRECTORY}/{container_id}.{name}" for name in _NAMES]
+    return [path_of(container_id, name) for name in _NAMES]
 
 
 class _Stream:

@@ -29,7 +29,6 @@ from agent.core.tasks.returns import RESTARTED
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import Limitation
 from agent.isolation.runner import IsolatorRunner
-from agent.os_level.log_pipes import RETRY_S
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
@@ -45,8 +44,7 @@ class Phase(enum.Enum):
     PREPARING = enum.auto()
     STARTING = enum.auto()
     RUNNING = enum.auto()
-    # The warden has reported the exit, but isolators may still hold processes, or the logs may
-    # still be incomplete.
+    # The warden has reported the exit, but isolators may still hold processes.
     ENDING = enum.auto()
 
 
@@ -280,24 +278,16 @@ class Containers:
             return
         container.phase = Phase.ENDING
         self.output.finish(container_id)
-
-        def finish_when_written(limitation: Limitation | None) -> None:
-            # Readers take the exit to mean that the logs are complete. Only a kill does not wait,
-            # and the rest of the output then follows when the disk has room.
-            if container.signal is Signal.KILL or self.output.is_written(container_id):
-                self._finish(container_id, exit, limitation)
-            else:
-                asyncio.get_running_loop().call_later(RETRY_S, gone, limitation)
+        if not self.isolator_runner.active:
+            self._finish(container_id, exit, None)
+            return
 
         def gone(limitation: Limitation | None) -> None:
-            finish_when_written(limitation)
+            self._finish(container_id, exit, limitation)
             self._events.flush_container_events()
 
-        if self.isolator_runner.active:
-            self.isolator_runner.read_cgroups(container_id, container.add_cgroup_usage)
-            self.isolator_runner.end(container_id, gone)
-        else:
-            finish_when_written(None)
+        self.isolator_runner.read_cgroups(container_id, container.add_cgroup_usage)
+        self.isolator_runner.end(container_id, gone)
 
     def _finish(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
         """Clean up an exited container and report its exit, after any isolator `limitation`."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
@@ -15,7 +14,7 @@ log = logs.get("agent.containers")
 
 
 class PipedOutput:
-    """Tells whether a container's logs are complete, and copies for containers without a warden."""
+    """Copies the output of containers that have lost their warden."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = work_dir
@@ -30,7 +29,9 @@ class PipedOutput:
 
     def adopt(self, container_id: str, sandbox: Sequence[str]) -> None:
         """Copy the output of a container that no warden knows. Does nothing if it has no pipes."""
-        if self.is_written(container_id):
+        if not any(
+            Path(self._work_dir, each).exists() for each in log_pipes.paths_of(container_id)
+        ):
             return
         try:
             if self._adopted is None:
@@ -45,11 +46,6 @@ class PipedOutput:
         """Copy the last output of an adopted container that has exited."""
         if self._adopted is not None:
             self._adopted.finish(container_id)
-
-    def is_written(self, container_id: str) -> bool:
-        """Return whether all output of an exited container is in its logs."""
-        paths = log_pipes.paths_of(container_id)
-        return not any(os.access(f"{self._work_dir}/{each}", os.F_OK) for each in paths)
 
     def close(self) -> None:
         if self._adopted is not None:

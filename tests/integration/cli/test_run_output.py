@@ -1,7 +1,6 @@
 """A run's output is complete after a full disk, a reopened stream or the death of the warden."""
 
 import contextlib
-import json
 import subprocess
 import sys
 
@@ -15,6 +14,7 @@ from tests.kit.local import LIMIT_S, MESOS_PY, environment
 from tests.kit.waiting import gone, until
 
 needs_a_small_disk = pytest.mark.needs("root", "unshare", "mount", "nsenter")
+FULL = "the agent's disk is full"
 
 
 @pytest.fixture
@@ -96,32 +96,42 @@ def test_what_python_printed_is_in_the_log_after_it_is_killed(cluster):
 
 @needs_a_small_disk
 @pytest.mark.parametrize("options", [(), ("-t",), ("-i",)], ids=["plain", "terminal", "stdin"])
-def test_run_that_ends_on_a_full_disk_waits_and_delivers_all_output(cluster, disk, options):
+def test_output_written_to_a_full_disk_is_delivered_once_the_disk_has_room(cluster, disk, options):
     done = cluster.directory / "done"
-    with started(cluster, *options, f"seq 20000; touch {done}") as process:
+    command = f"seq 20000; touch {done}; while [ -e {done} ]; do sleep 0.05; done"
+    with started(cluster, *options, command) as process:
         disk.fill()
         go(cluster)
         until(done.exists)
         disk.free()
+        done.unlink()
         out, err = process.communicate(timeout=LIMIT_S)
 
     assert (process.returncode, out.split()) == (0, numbers(20_000)), err
 
 
-def test_run_does_not_end_before_its_output_is_written(cluster):
-    agent, pid_file = cluster.start_agent(), cluster.directory / "pid"
-    with started(cluster, f"seq 20000; echo $$ > {pid_file}") as process:
-        with unwritable_logs(agent):
-            go(cluster)
-            until(lambda: pid_file.exists() and pid_file.read_text())
-            until(lambda: gone(int(pid_file.read_text())))
-            # The agent reports in order, so the first run would have ended before this one.
-            assert cluster.cli("run", "true").code == 0
-            listed = json.loads(cluster.cli("job", "submissions", "--json").out)["submissions"]
-            assert {each["number"]: each["run_state"] for each in listed}[1] == "running"
-        out, err = process.communicate(timeout=LIMIT_S)
+def test_readers_of_an_ended_runs_unwritten_output_fail_until_it_is_written(cluster):
+    agent = cluster.start_agent()
+    readers = [("logs", "1"), ("logs", "-f", "1"), ("cp", "1:stdout", "-")]
+    with started(cluster, "--retry", "1", "seq 20000") as process, unwritable_logs(agent):
+        go(cluster)
+        _, err = process.communicate(timeout=LIMIT_S)
+        assert (process.returncode, FULL in err.decode()) == (5, True), err
+        assert cluster.cli("job", "wait", "1").code == 0
+        for words in readers:
+            ended = cluster.cli(*words)
+            assert (ended.code != 0, FULL in ended.err) == (True, True), ended
 
-    assert (process.returncode, out.split()) == (0, numbers(20_000)), err
+    for words in readers:
+        ended = cluster.cli(*words)
+        assert (ended.code, ended.out.split()) == (0, [b"started", *numbers(20_000)]), ended
+
+
+@needs_a_small_disk
+def test_task_that_fills_the_disk_itself_ends(cluster, disk):
+    command = "cat /dev/zero > big; seq 20000; exit 3"
+
+    assert cluster.cli("run", "--mem", "1GB", command).code == 3
 
 
 def test_task_waits_once_it_has_filled_the_buffer_for_unwritten_output(cluster):
@@ -136,19 +146,6 @@ def test_task_waits_once_it_has_filled_the_buffer_for_unwritten_output(cluster):
         out, err = process.communicate(timeout=LIMIT_S)
 
     assert (process.returncode, out.split()) == (0, numbers(3_000_000)), err
-
-
-def test_run_with_unwritten_output_can_be_cancelled_and_its_output_follows_later(cluster):
-    agent, done = cluster.start_agent(), cluster.directory / "done"
-    command = f"seq 20000; touch {done}; exec sleep 600"
-    with started(cluster, "--kill-grace", "1s", command) as process, unwritable_logs(agent):
-        go(cluster)
-        until(done.exists)
-        assert cluster.cli("job", "cancel", "1").code == 0
-        process.communicate(timeout=LIMIT_S)
-
-    assert process.returncode != 0
-    until(lambda: cluster.cli("logs", "1").out.split() == [b"started", *numbers(20_000)])
 
 
 def test_output_is_complete_after_the_warden_dies(cluster):

@@ -54,6 +54,8 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
         for user in ("ann", "bob"):
             lab.sh(user, "cat >web.toml; mesos-py job apply web.toml --wait", input=SERVICE)
         lab["gpu1"].sh("systemctl restart mesos-py-master")
+        # `queue` fails as incomplete until the agents have re-registered.
+        until(lambda: lab.attempt("ann", "mesos-py queue").returncode == 0)
         until(lambda: lab.attempt("ann", "mesos-py queue").stdout.count("web") == 2)
         assert lab.sh("ann", "mesos-py queue --user bob").count("web") == 1
         assert lab.sh("ann", "MESOS_PY_RELAY=always mesos-py job exec web -- whoami") == "ann"

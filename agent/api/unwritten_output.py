@@ -1,0 +1,35 @@
+"""Detection of logs that still lack a part of an ended task's output, because the disk is full.
+
+The task's end is not held back for that output. Only an ended task's sandbox can be collected, so a
+task that had filled the disk itself would wait forever. The readers of its logs get an error instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from typing import Final
+
+from agent.core.state.records import SandboxLocation
+from agent.os_level import log_pipes
+
+REASON: Final = "the agent's disk is full; the rest of the output is written once the disk has room"
+# When the disk has room again, the task's end can be reported before the next retry of the write.
+_RETRIES: Final = 8
+
+
+def is_unwritten(work_dir: str, location: SandboxLocation | None, name: str) -> bool:
+    """Return whether a task has ended, but its log `name` is not complete yet."""
+    if location is None or not location.ended:
+        return False
+    return os.access(f"{work_dir}/{log_pipes.path_of(location.sandbox[-1], name)}", os.F_OK)
+
+
+async def wait_briefly(is_waiting: Callable[[], bool]) -> bool:
+    """Give the warden time for a few retries, and return whether the output still waits."""
+    for _ in range(_RETRIES):
+        if not is_waiting():
+            return False
+        await asyncio.sleep(log_pipes.RETRY_S)
+    return is_waiting()
