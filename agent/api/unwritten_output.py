@@ -1,7 +1,7 @@
 """Detection of logs that still lack a part of an ended task's output, because the disk is full.
 
-The task's end is not held back for that output. Only an ended task's sandbox can be collected, so a
-task that had filled the disk itself would wait forever. The readers of its logs get an error instead.
+The task's end is not held back for that output. Only an ended task's sandbox can be collected, so
+a task that had filled the disk itself would wait forever. Readers of its logs get an error instead.
 """
 
 from __future__ import annotations

@@ -44,6 +44,16 @@ def paths_of(container_id: str) -> list[str]:
     return [path_of(container_id, name) for name in _NAMES]
 
 
+def is_output_filter(pid: int) -> bool:
+    """Return whether a process reads from another process and writes to a task's log pipe."""
+    try:
+        source, *targets = (os.readlink(f"/proc/{pid}/fd/{fd}") for fd in range(3))  # noqa: PTH115
+    except OSError:
+        return False
+    folders = (each.split("/")[-2:-1] for each in targets)
+    return source.startswith("pipe:") and [DIRECTORY] in folders
+
+
 class _Stream:
     """A pipe, the log that it is copied to, and the data that is between the two."""
 

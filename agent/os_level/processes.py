@@ -7,7 +7,7 @@ children belongs to it, and no scan of all processes is needed.
 Each task of the default executor leads a process group in the executor's session. This lets the
 warden find the tasks, regardless of their environment, when the executor is killed.
 
-The warden imports this module, so it may only depend on the standard library and `consumption`.
+The warden imports this module, so it may only depend on other small modules.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from agent.os_level.log_pipes import is_output_filter
 from mesos_py.base.consumption import UNMEASURED, Consumption
 
 # Identifies processes that have left their container's session or process group.
@@ -31,6 +32,8 @@ OOM_SCORE: Final = "/proc/self/oom_score_adj"
 IDENTIFY_RETRY_S: Final = 0.002
 _IDENTIFY_TIMEOUT_S: Final = 2.0
 _NO_ENVIRONMENT_S: Final = 0.1
+# How long a filter, as in `exec > >(tee log)`, may pass on output after the main process exits.
+FILTER_S: Final = 2.0
 
 
 def reset_oom_score(score_file: str) -> None:
@@ -56,7 +59,7 @@ class _Group:
 
     __slots__ = (
         *("container_id", "has_ended", "heir", "in_grace", "is_spared", "orphans", "pid", "status"),
-        "used",
+        *("filters_until_s", "used"),
     )
 
     def __init__(self, container_id: str, pid: int) -> None:
@@ -73,6 +76,8 @@ class _Group:
         self.is_spared = False
         # The id of another container that adopts this container's orphans, or "".
         self.heir = ""
+        # Until this monotonic time, the orphans are not killed if one of them is an output filter.
+        self.filters_until_s = 0.0
         self.used = UNMEASURED
 
 
@@ -107,6 +112,7 @@ class Processes:
         self._unidentified: dict[int, float] = {}
         # Children that could not be identified before their deadline.
         self._unrelated: set[int] = set()
+        self._awaits_filters = False
 
     def __len__(self) -> int:
         return len(self._groups)
@@ -117,7 +123,7 @@ class Processes:
     @property
     def needs_rescan(self) -> bool:
         """Whether `reap` must be called again after `IDENTIFY_RETRY_S`, even without SIGCHLD."""
-        return bool(self._unidentified)
+        return bool(self._unidentified) or self._awaits_filters
 
     def running(self) -> list[tuple[str, int]]:
         """Return (container id, main pid) for each container that still has processes."""
@@ -176,9 +182,12 @@ class Processes:
         if not self._exiting:
             self._unidentified.clear()
         ended: list[Exited] = []
+        self._awaits_filters, now_s = False, time.monotonic()
         for group in list(self._exiting.values()):
             if group.orphans:
-                if not group.in_grace:
+                if now_s < group.filters_until_s and any(map(is_output_filter, group.orphans)):
+                    self._awaits_filters = True
+                elif not group.in_grace:
                     self._signal_orphans(group, signal.SIGKILL)
             elif not self._unidentified:
                 del self._exiting[group.container_id]
@@ -208,6 +217,7 @@ class Processes:
                 continue
             if pid == group.pid:
                 group.has_ended, group.status = True, status
+                group.filters_until_s = time.monotonic() + FILTER_S
                 self._exiting[group.container_id] = group
             else:
                 group.orphans.discard(pid)

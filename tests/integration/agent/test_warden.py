@@ -388,6 +388,21 @@ def test_piped_output_is_in_the_log_and_the_pipes_are_gone_when_the_exit_is_repo
     assert not list((warden.work_dir / "pipes").iterdir())
 
 
+def test_output_filter_may_finish_after_the_main_process_exits(warden):
+    script = (
+        "exec > >(read first; touch reads; sleep 0.05; cat); seq 3; until [ -e reads ]; do :; done"
+    )
+    warden.run("t", "/bin/bash", "-c", script, piped=True)
+
+    assert warden.output("t") == "2\n3\n"
+
+
+def test_output_filter_that_never_finishes_is_killed(warden):
+    script = "exec > >(touch reads; exec sleep 600); until [ -e reads ]; do :; done"
+
+    assert warden.run("t", "/bin/bash", "-c", script, piped=True)[1] == 0
+
+
 def test_piped_command_that_cannot_start_leaves_no_pipes(warden):
     warden.start("t", "/no/such/program", piped=True)
 
