@@ -14,7 +14,7 @@ from typing import Final
 from agent.core.state.records import SandboxLocation
 from agent.os_level import log_pipes
 
-REASON: Final = "the agent's disk is full; the rest of the output is written once the disk has room"
+REASON: Final = "the agent's disk is full; the rest of the output waits in memory for free space"
 # When the disk has room again, the task's end can be reported before the next retry of the write.
 _RETRIES: Final = 8
 
