@@ -17,6 +17,8 @@ from mesos_py.security.identity import Identity
 from mesos_py.transport.json_connection import JsonConnection
 
 held = []
+# The leaked processes and the thread last as long as pytest, however slow the machine is.
+LASTING = f"tail -s 0.05 --pid {os.getpid()} -f /dev/null"
 
 async def test_task():
     held.append(asyncio.create_task(asyncio.Event().wait()))
@@ -25,13 +27,13 @@ def test_file():
     os.pipe()
 
 def test_child():
-    held.append(subprocess.Popen(["sleep", "2"]))
+    held.append(subprocess.Popen(LASTING.split()))
 
 def test_stray(tmp_path):
-    subprocess.run("setsid sleep 2 >/dev/null 2>&1 &", shell=True, cwd=tmp_path)
+    subprocess.run(f"setsid {LASTING} >/dev/null 2>&1 &", shell=True, cwd=tmp_path)
 
 def test_thread():
-    threading.Thread(target=time.sleep, args=(0.5,)).start()
+    threading.Thread(target=threading.main_thread().join).start()
 
 async def test_clean(tmp_path):
     await asyncio.to_thread((tmp_path / "x").write_text, "x")

@@ -15,7 +15,7 @@ from mesos_py.v1.types_pb2 import CommandInfo, TaskInfo
 
 MAX_REFERENCES: Final = 1000
 _BRACED: Final = re.compile(r"\$\{[A-Z][^${}]*\}")
-_COMMON: Final = ("HOST", "MESOS_PY_JOB", "MESOS_PY_INSTANCE")
+_COMMON: Final = ("HOST", "MESOS_PY_JOB", "MESOS_PY_INSTANCE", "PYTHONUNBUFFERED")
 _BATCH: Final = ("MESOS_PY_INSTANCES", "MESOS_PY_RUN", "MESOS_PY_ATTEMPT")
 
 
