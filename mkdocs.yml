@@ -140,6 +140,9 @@ nav:
           - reference/retries.md
       - Tasks:
           - reference/tasks/sandboxes.md
+          - reference/tasks/logs.md
+          - reference/tasks/results.md
+          - reference/tasks/copies.md
           - reference/tasks/environment.md
           - reference/tasks/uploads.md
           - reference/tasks/projects.md
