@@ -685,6 +685,16 @@ class OperatorClient(leader_client.LeaderClient):
         """Send a raw operator `Call` to the leader and return its response."""
         return self._call_leader(partial(self._execute, call))
 
+    def remove_sandbox(self, framework_id: str, task_id: str) -> bool:
+        """Delete an ended task's sandbox with its results and logs. Return whether it existed."""
+        request = agent_pb2.ReadLogRequest()
+        request.framework_id.value, request.task_id.value = framework_id, task_id
+        return self._call_leader(
+            lambda stub, timeout_s: stub.RemoveSandbox(
+                request, timeout=timeout_s, metadata=self.identity.metadata()
+            )
+        ).existed
+
     def put_upload(self, request: PutUploadRequest) -> PutUploadResponse:
         """Make a raw PutUpload call. Use `mesos_py.uploads.Upload` to send files."""
         return self._call_leader(

@@ -5,22 +5,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import posixpath
 import stat
 import threading
-from collections.abc import AsyncGenerator, Callable, Generator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from itertools import chain
+from itertools import repeat
 from typing import Final
 
 from agent.api.access.sandboxes import SandboxDenied
 from agent.os_level.sandbox import closing, open_directory
 from agent.sandboxes.logfile import LogFile
+from agent.sandboxes.result_trees import Entry, Role, Tree
+from agent.sandboxes.results import Kept
 from agent.venvs import SHARED_LINK
 from mesos_py.errors import MesosPyError, NotFound, Refused
-from mesos_py.model.output_paths import NOT_WRITTEN, Selection
+from mesos_py.model.output_paths import NOT_WRITTEN
 from mesos_py.model.project_files import VENV
-from mesos_py.model.sandbox_archive import MAX_DEPTH, Kind, Record
+from mesos_py.model.sandbox_archive import CHANGED, GIVEN, MAX_DEPTH, OUTPUTS, Kind, Record
 from mesos_py.model.task_output import FILES, describe_gap, reuse_response_buffers
 from mesos_py.v1.agent_pb2 import LogChunk
 
@@ -55,58 +58,78 @@ class Archiver:
             else:
                 yield from self._directory(fd, b"", parts, 0)
 
-    def outputs(self, patterns: Sequence[str]) -> Iterator[Record]:
-        """Yield the sandbox with only its logs and what matches `patterns`. Blocks."""
+    def outputs(self, path: str, kept: Kept, kind: str) -> Iterator[Record]:
+        """Yield the outputs of the sandbox at `path`. Blocks.
+
+        `kind` is OUTPUTS, GIVEN or CHANGED from `sandbox_archive`.
+        """
+        tree = Tree(path, kept, self._open_folder)
         with self.open_directory([]) as fd:
-            if not patterns:
-                raise Refused("the task declared no outputs; name a path, as in TASK:PATH")
-            unmatched = set(patterns)
-            yield Record(Kind.DIRECTORY, mode=stat.S_IMODE(os.fstat(fd).st_mode))
-            yield from self._selected(fd, [], Selection([*patterns, *FILES]), unmatched)
-        for each in sorted(unmatched):
+            yield _head(Kind.DIRECTORY, b"", os.fstat(fd))
+        unmatched, has_files = set(kept.patterns), False
+        # The folders that lead to the current entry, of which the first `sent` have been yielded.
+        folders: list[Entry] = []
+        sent = 0
+        for entry in tree.walk(tree.patterns(), only_declared=bool(kept.patterns)):
+            del folders[len(entry.parts) - 1 :]
+            yield from repeat(Record(Kind.END), sent - len(folders))
+            sent = min(sent, len(folders))
+            if entry.is_entered:
+                folders.append(entry)
+            if not _is_selected(tree, entry, kept, kind):
+                continue
+            yield from (
+                _head(Kind.DIRECTORY, os.fsencode(e.parts[-1]), e.found) for e in folders[sent:]
+            )
+            sent = len(folders)
+            # An upload creates a project's output folders, so those prove nothing.
+            if not entry.is_entered:
+                has_files = True
+                unmatched.difference_update(entry.declared)
+                yield from self._output(tree, entry)
+        yield from repeat(Record(Kind.END), sent)
+        for each in sorted(unmatched) if kind == OUTPUTS else ():
             yield from _missing(os.fsencode(each.partition("/")[0]), f"{NOT_WRITTEN}: {each}")
+        if kind == GIVEN and not has_files:
+            raise NotFound("outputs", ", ".join(kept.patterns), "the task wrote no file")
         yield Record(Kind.END)
 
-    def _selected(
-        self, fd: int, above: list[str], selection: Selection, unmatched: set[str]
-    ) -> Iterator[Record]:
-        with os.scandir(fd) as entries:
-            for entry in entries:
-                below, parts = selection.below(entry.name), [*above, entry.name]
-                if below.matched:
-                    for record in self._entry(fd, entry, parts, len(parts)):
-                        # An upload creates a project's output folders, so those prove nothing.
-                        if record.kind not in (Kind.DIRECTORY, Kind.END):
-                            unmatched.difference_update(below.matched)
-                        yield record
-                elif below.includes(is_folder=entry.is_dir(follow_symlinks=False)):
-                    with self.open_directory(parts) as inner:
-                        records = self._selected(inner, parts, below, unmatched)
-                        if (first := next(records, None)) is not None:
-                            mode = stat.S_IMODE(os.fstat(inner).st_mode)
-                            yield Record(Kind.DIRECTORY, os.fsencode(entry.name), mode=mode)
-                            yield from chain([first], records, [Record(Kind.END)])
+    @contextlib.contextmanager
+    def _open_folder(self, parts: list[str]) -> Iterator[int]:
+        """Open a folder for `Tree`. If that fails, `_entry` tries again and reports the reason."""
+        with contextlib.ExitStack() as stack:
+            try:
+                fd = stack.enter_context(self.open_directory(parts))
+            except (SandboxDenied, MesosPyError) as error:
+                raise OSError(str(error)) from error
+            yield fd
+
+    def _output(self, tree: Tree, entry: Entry) -> Iterator[Record]:
+        parts, name = entry.parts, os.fsencode(entry.parts[-1])
+        if (target := tree.target_of(entry)) and os.readlink(name, dir_fd=entry.parent)[:1] == b"/":
+            # The sandbox's own path means nothing where the copy goes.
+            relative = posixpath.relpath(f"/{target}", "/" + "/".join(parts[:-1]))
+            return iter([Record(Kind.LINK, name, os.fsencode(relative))])
+        return self._entry(entry.parent, entry.found.st_mode, parts, len(parts))
 
     def _directory(self, fd: int, name: bytes, parts: list[str], depth: int) -> Iterator[Record]:
-        yield Record(Kind.DIRECTORY, name, mode=stat.S_IMODE(os.fstat(fd).st_mode))
+        yield _head(Kind.DIRECTORY, name, os.fstat(fd))
         with os.scandir(fd) as entries:
             for entry in entries:
                 if parts or entry.name != VENV or not _is_built_by_agent(fd):
-                    yield from self._entry(fd, entry, [*parts, entry.name], depth + 1)
+                    yield from self._entry(fd, _type_of(entry), [*parts, entry.name], depth + 1)
         yield Record(Kind.END)
 
-    def _entry(
-        self, parent: int, entry: os.DirEntry[str], parts: list[str], depth: int
-    ) -> Iterator[Record]:
-        name = os.fsencode(entry.name)
+    def _entry(self, parent: int, mode: int, parts: list[str], depth: int) -> Iterator[Record]:
+        name = os.fsencode(parts[-1])
         with contextlib.ExitStack() as stack:
             try:
-                if entry.is_symlink():
+                if stat.S_ISLNK(mode):
                     records = iter([Record(Kind.LINK, name, os.readlink(name, dir_fd=parent))])
-                elif entry.is_file(follow_symlinks=False):
+                elif stat.S_ISREG(mode):
                     file = stack.enter_context(contextlib.closing(self.open_file(parts)))
                     records = _file_records(file, name)
-                elif not entry.is_dir(follow_symlinks=False):
+                elif not stat.S_ISDIR(mode):
                     records = _missing(name, "is a FIFO, socket or device")
                 elif depth > MAX_DEPTH:
                     records = _missing(name, f"is more than {MAX_DEPTH} levels deep")
@@ -120,6 +143,29 @@ class Archiver:
             except OSError as error:
                 records = _missing(name, f"cannot be read: {error.strerror}")
             yield from records
+
+
+def _is_selected(tree: Tree, entry: Entry, kept: Kept, kind: str) -> bool:
+    if entry.role is Role.LOG:
+        # Reading a log also reads its rotated parts.
+        return kind == OUTPUTS and entry.parts[0] in FILES
+    if kept.patterns:
+        return bool(entry.declared) and (kind != CHANGED or entry.role is Role.RESULT)
+    # Sockets, and the links to secrets and volumes, are no results that a copy could lack.
+    mode = entry.found.st_mode
+    has_data = stat.S_ISREG(mode) or stat.S_ISDIR(mode) or bool(tree.target_of(entry))
+    return entry.role is Role.RESULT and has_data
+
+
+def _type_of(entry: os.DirEntry[str]) -> int:
+    """Return the type bits of an entry's mode, without a system call."""
+    if entry.is_symlink():
+        return stat.S_IFLNK
+    return stat.S_IFREG if entry.is_file() else stat.S_IFDIR if entry.is_dir() else 0
+
+
+def _head(kind: Kind, name: bytes, found: os.stat_result) -> Record:
+    return Record(kind, name, b"%d" % found.st_mtime_ns, stat.S_IMODE(found.st_mode))
 
 
 def _is_built_by_agent(sandbox: int) -> bool:
@@ -138,7 +184,7 @@ def _missing(name: bytes, reason: str) -> Iterator[Record]:
 def _file_records(file: LogFile, name: bytes) -> Iterator[Record]:
     """Yield a file up to its present size, so that the copy ends even if the file keeps growing."""
     at, (first, _, end) = 0, file.bounds()
-    yield Record(Kind.FILE, name, mode=stat.S_IMODE(os.fstat(file.fd).st_mode), size=end - first)
+    yield _head(Kind.FILE, name, os.fstat(file.fd))._replace(size=end - first)
     while at < end:
         start, data = file.read(at, min(CHUNK_BYTES, end - at))
         if start > at:

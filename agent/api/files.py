@@ -21,7 +21,7 @@ from typing import Any, Final
 import grpc.aio
 
 from agent.api import archive, unwritten_output
-from agent.api.access.logins import ExecutorCaller, Logins
+from agent.api.access.logins import ExecutorCaller, Logins, MasterCaller
 from agent.api.access.sandboxes import MayRead, audited, may_read, open_checked, owner_of
 from agent.api.inotify import FileWatcher
 from agent.api.output import OutputReader
@@ -29,10 +29,10 @@ from agent.api.threaded_open import open_in_thread
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import TASKS, SandboxLocation
 from agent.os_level import sandbox
-from agent.sandboxes import outputs
 from agent.sandboxes.listing import list_directory
 from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
+from agent.sandboxes.results import Kept
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.model import sandbox_archive
@@ -60,6 +60,8 @@ OPEN_RETRY_S: Final = 0.1
 UNKNOWN_TASK_POLLS: Final = 20
 _NO_SANDBOX: Final = "has no sandbox on this agent"
 
+_OUTPUT_ARCHIVES: Final = (sandbox_archive.OUTPUTS, sandbox_archive.GIVEN, sandbox_archive.CHANGED)
+
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
@@ -78,7 +80,11 @@ class FileService(AgentFilesServicer):
         removals: Removals,
         cuts: Callable[[str, str, int], RotationState],
         logins: Logins | None = None,
+        *,
+        kept: Callable[[str], Kept | None] = lambda _: None,
+        discard: Callable[[tuple[str, ...]], bool] = lambda _: False,
     ) -> None:
+        self._kept, self._discard = kept, discard
         self._logins = logins or Logins()
         self._work_dir = work_dir
         self._removals = removals
@@ -100,7 +106,7 @@ class FileService(AgentFilesServicer):
         self, request: agent_pb2.ReadLogRequest, context: Context
     ) -> AsyncIterator[agent_pb2.LogChunk]:
         try:
-            async with self._authorized(context, request) as allowed:
+            async with self._authorized(context, request, ticket_for=request) as allowed:
                 async for chunk in self._read(request, allowed):
                     yield chunk
         except MesosPyError as error:
@@ -143,6 +149,24 @@ class FileService(AgentFilesServicer):
                 context, Unavailable(f"the agent cannot list the directory: {error.strerror}")
             )
 
+    async def RemoveSandbox(
+        self, request: agent_pb2.ReadLogRequest, context: Context
+    ) -> agent_pb2.Removed:
+        try:
+            with self._logins.grpc(context) as caller:
+                if self._logins.master_token and not isinstance(caller, MasterCaller):
+                    raise caller.denied(Action.ACCESS_SANDBOXES, None, "only masters remove")
+                key = (request.framework_id.value, request.task_id.value)
+                check_id("framework_id", key[0])
+                check_id("task_id", key[1])
+                location = self._forgotten(key, request) or self._find(key)
+                where = self._default_sandbox(key) if location is None else location.sandbox
+                if location is not None and location.inner:
+                    raise Refused("the task shares its sandbox with the other tasks of its group")
+                return agent_pb2.Removed(existed=await asyncio.to_thread(self._discard, where))
+        except MesosPyError as error:
+            await rpc.abort(context, error)
+
     def _list(
         self, key: TaskKey, location: SandboxLocation | None, parts: list[str], allowed: MayRead
     ) -> agent_pb2.FileList:
@@ -156,9 +180,12 @@ class FileService(AgentFilesServicer):
 
     @contextlib.asynccontextmanager
     async def _authorized(
-        self, context: Context, request: agent_pb2.ReadLogRequest | agent_pb2.OutputRequest
+        self,
+        context: Context,
+        request: agent_pb2.ReadLogRequest | agent_pb2.OutputRequest,
+        ticket_for: agent_pb2.ReadLogRequest | None = None,
     ) -> AsyncIterator[MayRead]:
-        with self._logins.grpc(context) as caller, audited(caller):
+        with self._logins.grpc(context, ticket_for) as caller, audited(caller):
             if isinstance(caller, ExecutorCaller):
                 raise caller.denied(Action.ACCESS_SANDBOXES, None, "own nested containers only")
             if isinstance(request, agent_pb2.ReadLogRequest) and request.HasField("sandbox"):
@@ -277,7 +304,7 @@ class FileService(AgentFilesServicer):
         path = request.path.removeprefix(sandbox_archive.PREFIX)
         if request.offset or request.length or request.follow:
             raise InvalidValue("path", path, "an archive takes no offset, length or follow")
-        wants_outputs = request.path == sandbox_archive.OUTPUTS
+        wants_outputs = request.path in _OUTPUT_ARCHIVES
         parts = checked_path(path) if path and not wants_outputs else []
         with self._sandbox(key, location) as (directory, container_id):
 
@@ -290,11 +317,31 @@ class FileService(AgentFilesServicer):
             archiver = archive.Archiver(
                 open_whole, partial(_open_directory, directory, location, allowed)
             )
-            if wants_outputs:
-                kept = outputs.read(self._work_dir, container_id)
-                yield from archiver.outputs(kept.patterns if kept else ())
-            else:
+            needs_results = path not in FILES
+            if needs_results:
+                self._require_results(key, container_id)
+            if not wants_outputs:
                 yield from archiver.records(parts)
+            elif (kept := self._kept(container_id)) is None:
+                reason = "has no results that the agent keeps; name a path, as in TASK:PATH"
+                raise NotFound("task", key[1], reason)
+            elif kept.is_fetching:
+                raise NotFound("task", key[1], "has not started, so it has no outputs")
+            else:
+                where = location.sandbox if location is not None else self._default_sandbox(key)
+                yield from archiver.outputs("/".join((self._work_dir, *where)), kept, request.path)
+            if needs_results:
+                # The files may have been removed during the copy.
+                self._require_results(key, container_id)
+
+    def _require_results(self, key: TaskKey, container_id: str) -> None:
+        if (removal := self._removals.of_container(container_id)) is not None:
+            when = _format_timestamp(removal.at_wall_s)
+            raise NotFound("task", key[1], f"its sandbox was removed at {when}")
+        if (kept := self._kept(container_id)) is not None and kept.removed_wall_s:
+            when = _format_timestamp(kept.removed_wall_s)
+            reason = f"its results were removed at {when}, because the agent's disk was full"
+            raise NotFound("task", key[1], f"{reason}; its logs are kept")
 
     async def _follow(
         self,

@@ -96,9 +96,9 @@ class ShellEvents(Protocol):
 class Sandboxes(Protocol):
     """The part of the sandbox manager that the shell uses."""
 
-    def declare_outputs(self, container_id: str, patterns: Sequence[str]) -> None: ...
+    def starting(self, spec: ContainerSpec) -> None: ...
 
-    def settle_outputs(self, parts: tuple[str, ...], now_wall_s: float) -> str: ...
+    def results_of(self, parts: tuple[str, ...]) -> pb.TaskResults | None: ...
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Release an exited container's sandbox. `parts` is empty for an unknown container."""
@@ -193,8 +193,7 @@ class Shell:
         self._handlers[PrepareSuccessor] = templates.prepare
 
     def _launch(self, launch: Callable[[ContainerSpec], None], effect: LaunchContainer) -> None:
-        if patterns := getattr(effect.spec.holders[0], "outputs", None):
-            self._sandboxes.declare_outputs(effect.spec.container_id, patterns)
+        self._sandboxes.starting(effect.spec)
         launch(effect.spec)
 
     def close(self) -> None:
@@ -310,6 +309,10 @@ class Shell:
         self._guarded("wait", self.core.on_container_waiting, container_id, reason, self._now())
         self._arm_timer()
 
+    def outputs_missing(self, container_id: str, missing: pb.MissingOutputs) -> None:
+        self._guarded("outputs", self.core.on_outputs_missing, container_id, missing, self._now())
+        self._run_effects()
+
     def image_resolved(self, container_id: str, digest: str) -> None:
         self._guarded("digest", self.core.on_image_resolved, container_id, digest)
 
@@ -349,8 +352,8 @@ class Shell:
             self._read_devices()
         sandbox = self._sandbox_of(container_id)
         now = self._now()
-        if sandbox and (warning := self._sandboxes.settle_outputs(sandbox, now.wall_s)):
-            exit = exit._replace(outputs_warning=warning)
+        if sandbox and (results := self._sandboxes.results_of(sandbox)) is not None:
+            exit = exit._replace(results=results)
         self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)
         self._sandboxes.ended(sandbox)

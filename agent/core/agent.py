@@ -393,6 +393,10 @@ class AgentCore:
         """Record what a launch is waiting for."""
         launch_waits.set_reason(self.state, container_id, reason, now)
 
+    def on_outputs_missing(self, container_id: str, missing: pb.MissingOutputs, now: Now) -> None:
+        """Hand a task back to its scheduler, because outputs that it needs cannot be fetched."""
+        returns.return_without_outputs(self.state, container_id, missing, now)
+
     def on_image_resolved(self, container_id: str, digest: str) -> None:
         """Record the digest of the image that a container is about to start."""
         container_events.set_image_digest(self.state, container_id, digest)

@@ -43,6 +43,7 @@ from agent.daemon.registration import Registration
 from agent.daemon.shared_disk import start_sandboxes
 from agent.daemon.shutdown import Shutdown
 from agent.fetcher.fetcher import Fetcher
+from agent.fetcher.outputs import from_cluster
 from agent.fetcher.uploads import from_leader
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
@@ -112,7 +113,7 @@ async def wire(
     )
     stack.callback(shell.close)
     files = _file_service(stack, base, core, sandboxes, registration)
-    executors, fetcher = ExecutorStreams(shell), _fetcher(base)
+    executors, fetcher = ExecutorStreams(shell), _fetcher(base, shell, sandboxes)
 
     loopback = await _private_loopback(stack, base, core, shutdown)
     launcher = _posix_launcher(base, shell, fetcher, sandboxes, loopback)
@@ -246,14 +247,19 @@ def _file_service(
         sandboxes.removals,
         sandboxes.cuts,
         base.logins,
+        kept=sandboxes.results.get,
+        discard=sandboxes.discard,
     )
     stack.callback(files.close)
     return files
 
 
-def _fetcher(base: Foundation) -> Fetcher:
+def _fetcher(base: Foundation, shell: Shell, sandboxes: SandboxManager) -> Fetcher:
     uploads = partial(from_leader, base.detector, base.identity)
-    return Fetcher(str(base.work_dir), base.flags.fetcher_limits(), base.metrics, uploads)
+    fetcher = Fetcher(str(base.work_dir), base.flags.fetcher_limits(), base.metrics, uploads)
+    fetcher.outputs = partial(from_cluster, base.detector, base.identity)
+    fetcher.on_fetched, fetcher.on_missing = sandboxes.fetched, shell.outputs_missing
+    return fetcher
 
 
 def _services(

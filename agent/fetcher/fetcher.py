@@ -9,19 +9,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
 import os
 import pwd
+import socket
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
 from agent.core.state.effects import ContainerSpec
+from agent.fetcher import input_times, outputs
 from agent.fetcher.cache import Cache, Fill, Key, Lease, NotCacheable, Reservation
-from agent.fetcher.job import FORMAT, Item, Job
+from agent.fetcher.job import FORMAT, Item, Job, is_remote
 from agent.fetcher.turns import OutOfTime, Turns
 from agent.fetcher.uploads import UploadSource, download
 from agent.fetcher.uris import parse_item
@@ -37,8 +40,9 @@ from mesos_py.model.task_input import UPLOAD_PREFIX
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
+from mesos_py.v1.agent_pb2 import OutputsRequest
 from mesos_py.v1.transfer_pb2 import GetUploadRequest
-from mesos_py.v1.types_pb2 import CommandInfo
+from mesos_py.v1.types_pb2 import CommandInfo, MissingOutputs, OutputSource
 
 log = logs.get("agent.fetcher")
 
@@ -66,11 +70,20 @@ class Limits:
 
 
 class Fetcher:
-    """Fetches URIs for all of an agent's tasks. Must be used from one event loop."""
+    """Fetches URIs for all of an agent's tasks. Must be used from one event loop.
+
+    Attributes:
+        outputs: Streams the outputs of earlier tasks.
+        on_fetched: Called with a container's ID and `Kept.inputs_ns`, once its files have arrived.
+        on_missing: Called with a container's ID before its fetch fails for lack of outputs.
+    """
 
     def __init__(
         self, work_dir: str, limits: Limits, metrics: Metrics, uploads: UploadSource | None = None
     ) -> None:
+        self.outputs: outputs.OutputsSource | None = None
+        self.on_fetched: Callable[[str, tuple[int, int]], None] = lambda *_: None
+        self.on_missing: Callable[[str, MissingOutputs], None] = lambda *_: None
         self._uploads = uploads
         self._work_dir = work_dir
         self._limits = limits
@@ -145,7 +158,7 @@ class Fetcher:
         try:
             user = await asyncio.to_thread(find_user, spec.user)
             with self._open_destination(spec, user, turns) as destination:
-                await self._fetch_or_refuse(spec.command, user, destination)
+                await self._fetch_or_refuse(self._fill(spec, user, destination), destination)
             outcome = "fetched"
         except asyncio.CancelledError:
             outcome = "stopped"
@@ -173,7 +186,7 @@ class Fetcher:
         turns = Turns(replace(requester, tenant=name), self._limits.timeout_s)
         with sandbox.closing(os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)) as null:
             destination = _Destination(None, null, container_id, name, turns)
-            await self._fetch_or_refuse(command, user, destination)
+            await self._fetch_or_refuse(self._fetch_all(command, user, destination), destination)
 
     @contextlib.contextmanager
     def _open_destination(
@@ -187,11 +200,54 @@ class Fetcher:
             stderr = stack.enter_context(sandbox.closing(opened))
             yield _Destination(directory, stderr, spec.container_id, spec.user, turns)
 
-    async def _fetch_or_refuse(
-        self, command: CommandInfo, user: User, destination: _Destination
+    async def _fill(self, spec: ContainerSpec, user: User, destination: _Destination) -> None:
+        """Fetch a task's inputs, and then the outputs of its earlier attempt."""
+        assert destination.directory is not None
+        sources = spec.task.outputs_from if spec.task else ()
+        start_ns = input_times.now_ns(destination.directory)
+        if spec.command.uris:
+            await self._fetch_all(spec.command, user, destination)
+        for source in (each for each in sources if not each.is_own):
+            await self._restore(spec, source, user, destination)
+        end_ns = await input_times.next_tick_ns(destination.directory)
+        for source in (each for each in sources if each.is_own):
+            await self._restore(spec, source, user, destination)
+        self.on_fetched(spec.container_id, (start_ns, end_ns))
+
+    async def _restore(
+        self, spec: ContainerSpec, source: OutputSource, user: User, destination: _Destination
     ) -> None:
+        """Stream an earlier task's outputs to a subprocess, which writes them as the task's user.
+
+        The limits on the size and duration of a fetch do not apply, because the cluster has already
+        stored these files.
+        """
+        theirs, ours = socket.socketpair()
+        item = outputs.item_for(source, theirs.fileno())
+        with theirs, ours:
+            if self.outputs is None:
+                raise FetchFailed(item, "source", "the tasks of a task group cannot get outputs")
+            request = OutputsRequest(framework_id=spec.framework_id, task_id=spec.executor_id)
+            request.source.CopyFrom(source)
+            patience_s = self._limits.stall_timeout_s / 2
+            sending = asyncio.create_task(outputs.send(self.outputs, request, ours, patience_s))
+            job = _job([item], user, sys.maxsize)
+            job["sandbox"], destination.turns.left_s = destination.directory, math.inf
+            try:
+                await self._run_job(job, user, destination, None)
+            except FetchFailed as failure:
+                if failure.kind == "source":
+                    missing = outputs.missing(source, sending, failure.reason)
+                    failure.reason = missing.reason
+                    self.on_missing(spec.container_id, missing)
+                raise
+            finally:
+                sending.cancel()
+                await asyncio.gather(sending, return_exceptions=True)
+
+    async def _fetch_or_refuse(self, fetch: Awaitable[None], destination: _Destination) -> None:
         try:
-            await self._fetch_all(command, user, destination)
+            await fetch
         except OutOfTime:
             reason = f"timed out after {duration_text(self._limits.timeout_s)}"
             raise self._refusal(destination, destination.turns.shown, reason) from None
@@ -320,7 +376,7 @@ class Fetcher:
         reservation: Reservation | None,
     ) -> None:
         """Run a fetch job in a subprocess. Raises `FetchFailed`, `NotCacheable` or `OutOfTime`."""
-        remote = [item for item in job["items"] if item["source"] is None]
+        remote = list(filter(is_remote, job["items"]))
         slots, turns = self._uri_slots if remote else self._unpack_slots, destination.turns
         async with turns.take(slots, (remote or job["items"])[0]):
             with tempfile.TemporaryFile() as errors:

@@ -22,7 +22,10 @@ from typing import BinaryIO, Final
 from agent.fetcher import archives, sources
 from agent.fetcher.archives import CHUNK_BYTES, BadArchive, write_all
 from agent.fetcher.job import FORMAT, Item, Job, Message
+from agent.fetcher.restoring import Restorer
 from agent.fetcher.tree import LimitExceeded, Tree, UnsafeEntry
+from mesos_py.errors import MesosPyError
+from mesos_py.model import sandbox_archive
 from mesos_py.model.task_output import reuse_response_buffers
 
 # Minimum interval between progress messages.
@@ -110,7 +113,9 @@ def run(job: Job, reporter: _Reporter) -> None:
     for number, item in enumerate(job["items"]):
         reporter.item = number
         reporter.report({"what": "start"})
-        if tree is not None:
+        if tree is not None and item.get("outputs"):
+            _restore(item, tree, reporter)
+        elif tree is not None:
             _fetch(item, tree, reporter)
         else:
             assert sink is not None
@@ -160,6 +165,27 @@ def _fetch(item: Item, tree: Tree, reporter: _Reporter) -> None:
         reporter.report({"what": "got", "bytes": copied})
         if form is not None:
             _unpack(sources.as_binary(tree.read(item["target"])), form, item, tree, reporter)
+    except UnsafeEntry as error:
+        raise _Failure("refused", str(error)) from None
+    except OSError as error:
+        raise _write_failure(error) from None
+
+
+def _restore(item: Item, tree: Tree, reporter: _Reporter) -> None:
+    """Write another task's outputs to the sandbox."""
+
+    def progress(written: int) -> None:
+        reporter.progress({"what": "bytes", "bytes": written})
+
+    def skipped(path: str, reason: str) -> None:
+        reporter.report({"what": "skipped", "why": f"{path!r} {reason}"[:1000]})
+
+    assert item["source"] is not None
+    try:
+        with open(item["source"], "rb") as stream:  # noqa: PTH123
+            Restorer(sandbox_archive.read(stream), tree, progress, skipped).run()
+    except MesosPyError as error:
+        raise _Failure("source", error.message) from None
     except UnsafeEntry as error:
         raise _Failure("refused", str(error)) from None
     except OSError as error:

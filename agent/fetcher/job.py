@@ -31,6 +31,13 @@ class Item(TypedDict):
     source: int | None
     # Whether the item is an upload, whose files keep their exact modes and modification times.
     upload: NotRequired[bool]
+    # Whether `source` is a socket that delivers a sandbox archive with another task's outputs.
+    outputs: NotRequired[bool]
+
+
+def is_remote(item: Item) -> bool:
+    """Return whether an item comes over the network while the subprocess reads it."""
+    return item["source"] is None or item.get("outputs", False)
 
 
 class Job(TypedDict):
@@ -56,12 +63,13 @@ class Message(TypedDict, total=False):
     - "bytes": `bytes` have been transferred so far, out of `total` if known.
     - "got": the download is complete and has `bytes` bytes.
     - "unpacked": `entries` entries and `bytes` bytes were extracted.
+    - "skipped": an entry of the outputs was left out because of `why`.
     - "done": the job succeeded.
     - "failed": the job failed because of `why`. `kind` is "source", "checksum", "refused" (unsafe
       archive or limit), "disk" or "other".
     """
 
-    what: Literal["start", "bytes", "got", "unpacked", "done", "failed"]
+    what: Literal["start", "bytes", "got", "unpacked", "skipped", "done", "failed"]
     item: int
     bytes: int
     total: int

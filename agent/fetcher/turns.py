@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from agent.fetcher.job import Item
+from agent.fetcher.job import Item, is_remote
 from agent.sharing.requester import Requester
 from agent.sharing.slots import FairSlots
 
@@ -43,7 +43,7 @@ class Turns:
     def working_on(self, item: Item) -> None:
         """Tell the requester which item the launch is waiting for."""
         self.shown = item["shown"]
-        self._report(f"{'downloading' if item['source'] is None else 'unpacking'} {self.shown}")
+        self._report(f"{'downloading' if is_remote(item) else 'unpacking'} {self.shown}")
 
     @contextlib.asynccontextmanager
     async def take(self, slots: FairSlots, item: Item) -> AsyncIterator[None]:

@@ -86,6 +86,8 @@ class JobMonitor:
                 f"unpacked {shown} ({message['entries']} entries, {format_size(message['bytes'])})"
             )
             self._sink.report(text)
+        elif message["what"] == "skipped":
+            self._sink.report(f"left out of {shown}: {message['why']}")
         return True
 
     def _report_progress(self, message: Message) -> None:

@@ -19,7 +19,8 @@ from mesos_py.errors import HostNotReady
 
 # The working directory of checks, under the work directory.
 DIRECTORY: Final = "health"
-MIN_FREE_BYTES: Final = 256 << 20
+# Results are removed only to keep this much free, so it must last a fast writer for some seconds.
+MIN_FREE_BYTES: Final = 2 << 30
 MIN_FREE_INODES: Final = 5000
 # On a small disk, the default minimums are capped at this fraction of the capacity.
 _DEFAULT_FRACTION: Final = 0.05

@@ -38,7 +38,7 @@ class HealthFlags:
         kind=flags.size_bytes,
         group="Agent health",
         help="Free space that the work directory needs for new tasks; 0 disables the check "
-        "(default: the lesser of 256MB and 5%)",
+        "(default: the lesser of 2GB and 5%)",
     )
     health_min_free_inodes: int | None = flag(
         None,

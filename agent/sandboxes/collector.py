@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import math
 import os
 import threading
@@ -35,12 +36,13 @@ from agent.sandboxes.inventory import (
     move_to_trash,
     scan,
 )
-from agent.sandboxes.outputs import Outputs
-from agent.sandboxes.pressure import Holding, Ledger
+from agent.sandboxes.pressure import WARNING_S, Holding, Ledger
 from agent.sandboxes.removals import Removal, Removals
+from agent.sandboxes.results import Results
 from agent.sandboxes.retention import Retention
 from agent.sandboxes.stored_census import Share, StoredCensus
 from agent.sandboxes.volume_growth import VolumeGrowth
+from mesos_py.errors import Conflict
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -62,6 +64,14 @@ RESCAN_S: Final = 3600.0
 CLOCK_SETTLE_S: Final = 900.0
 
 
+class _Cause(enum.Enum):
+    """Why a sandbox is due for removal."""
+
+    AGE = enum.auto()
+    SHORTAGE = enum.auto()
+    REQUEST = enum.auto()
+
+
 @dataclass(frozen=True)
 class Limits:
     """Garbage collection settings, with the Mesos defaults."""
@@ -74,10 +84,9 @@ class Limits:
     # protected from early removal.
     allowance: float = 0.01
     # Whether containers that exceed their `disk` allocation are killed when the disk is nearly
-    # full.
+    # full. Runs are killed in any case.
     evict: bool = False
     outputs_retention_s: float = 2_592_000.0
-    outputs_allowance: float = 0.01
 
 
 def age_limit_s(limits: Limits, usage: float) -> float:
@@ -124,8 +133,10 @@ class Collector:
         self._usage = usage
         self.host = Host()
         self.deletions = Deletions(work_dir)
-        self.outputs = Outputs(work_dir, limits.outputs_allowance)
-        self._retention = Retention(self.outputs, limits.outputs_retention_s, self.deletions)
+        self.results = Results(work_dir)
+        self._retention = Retention(
+            work_dir, self.results, limits.outputs_retention_s, self.deletions
+        )
         # Set while the agent lacks space for new tasks.
         self.urgent = False
         # How long a sweep waits for the background threads that measure disk usage or delete files.
@@ -142,6 +153,9 @@ class Collector:
         # Sandboxes that this sweep failed to remove.
         self._stuck: set[str] = set()
         self._evicted: set[str] = set()
+        # When each run was warned during the current shortage.
+        self._warned_wall_s: dict[str, float] = {}
+        self._short_since_wall_s = math.inf
         self._ended: deque[tuple[str, ...]] = deque()
         self._known: dict[tuple[str, ...], SandboxInfo] = {}
         self._scanned_wall_s: float | None = None
@@ -188,6 +202,8 @@ class Collector:
             self._census.expire()
             self._stored.expire()
         self.urgent = any(shortage)
+        if not self.urgent:
+            self._warned_wall_s, self._short_since_wall_s = {}, math.inf
         if shortage.bytes:
             self.host.shrink_cache(shortage.bytes)
 
@@ -219,20 +235,41 @@ class Collector:
             self._remove([self._known[x.parts] for x in due if x.age_s >= GRACE_S], now_wall_s)
             return not lacking() or not (due or any(x.size is None for x in self._completed()))
 
+    def discard(self, parts: tuple[str, ...]) -> bool:
+        """Remove a sandbox at its owner's request, and return whether it existed.
+
+        Raises Conflict if the sandbox is in use or cannot be removed.
+        """
+        with self._lock, sandbox.open_root(self._work_dir) as root:
+            self._touch_exited()
+            try:
+                found = self._known[parts] = inspect(root, parts, time.time())
+            except FileNotFoundError, NotADirectoryError:
+                return False
+            if not self._remove([found], time.time(), _Cause.REQUEST):
+                raise Conflict("the sandbox is in use, or the agent cannot remove it; see its log")
+            return True
+
     def _sweep(self, now_wall_s: float, running_s: float) -> int:
         began_s, self._unfinished = time.thread_time(), False
         max_age_s = running_s if running_s < CLOCK_SETTLE_S and not self.urgent else math.inf
         self._stuck.clear()
         self.deletions.empty_leftovers()
+        self.results.retry_writes()
         if self.urgent:
             self.host.drop_venvs()
         self._rescan(now_wall_s)
         # First remove the sandboxes that would have expired even if the disk were empty. Their
         # sizes do not matter, so they are not measured.
         removed = self._remove(self._older(now_wall_s, max_age_s, 0.0), now_wall_s)
-        removed += self._remove(self._expired_outputs(now_wall_s, running_s), now_wall_s)
+        removed += self._remove(self._expired_results(now_wall_s, running_s), now_wall_s)
         removed += self._remove_aged(now_wall_s, max_age_s)
         if self.urgent:
+            # Nobody misses what a trim removes, so trim before deciding who must give up space.
+            self._touch_exited()
+            self._remove(
+                list(filter(self._retention.needs_trimming, self._completed())), now_wall_s
+            )
             removed += sum(self._relieve(kind, now_wall_s) for kind in (BYTES, INODES))
         for kind, free in self._volume_checks():
             self._stop_volume_writers(kind, free, now_wall_s)
@@ -247,11 +284,11 @@ class Collector:
         scanned_s = self._scanned_wall_s
         if scanned_s is not None and 0 <= now_wall_s - scanned_s < self._limits.rescan_s:
             return
-        ended = {each for each in self.outputs.ids() if not self._is_live(each)}
+        ended = {each for each in self.results.ids() if not self._is_live(each)}
         with sandbox.open_root(self._work_dir) as root:
             found = {each.parts: each for each in scan(root, now_wall_s)}
         for container_id in ended.difference(parts[-1] for parts in found):
-            self.outputs.forget_missing(container_id, now_wall_s - self._limits.outputs_retention_s)
+            self.results.forget_missing(container_id, now_wall_s - self._limits.outputs_retention_s)
         for parts, old in self._known.items():
             if parts in found and found[parts].idle_since_wall_s == old.idle_since_wall_s:
                 found[parts] = old  # Keep the measured size.
@@ -263,13 +300,13 @@ class Collector:
             for each in self._known.values()
             if not self._is_live(each.container_id)
             and each.container_id not in self._stuck
-            and each.container_id not in self._retention.trimming
+            and each.container_id not in self._retention.changing
         ]
 
-    def _expired_outputs(self, now_wall_s: float, running_s: float) -> list[SandboxInfo]:
+    def _expired_results(self, now_wall_s: float, running_s: float) -> list[SandboxInfo]:
         max_age_s = running_s if running_s < CLOCK_SETTLE_S else math.inf
-        trimmed = filter(self._retention.is_trimmed, self._completed())
-        return [x for x in trimmed if self._retention.elapsed(x, now_wall_s, max_age_s) >= 1]
+        has_expired = self._retention.has_expired
+        return [each for each in self._completed() if has_expired(each, now_wall_s, max_age_s)]
 
     def _limit_s(self, usage: float, published: bool) -> float:
         # A sandbox with a `published` directory is kept for the full GC delay, as long as the disk
@@ -331,9 +368,21 @@ class Collector:
         # the next health check.
         relief = ledger.relieve(needed, needed, may_evict=self._limits.evict)
         for victim in relief.evict:
-            self._evicted.add(victim.parts[-1])
-            self.host.evict(running[victim.parts], kind)
-        return self._remove([self._known[each.parts] for each in relief.remove], now_wall_s)
+            container_id = victim.parts[-1]
+            if victim.is_result and container_id not in self._warned_wall_s:
+                self._warned_wall_s[container_id] = now_wall_s
+                self.host.warn(running[victim.parts], kind)
+            elif now_wall_s >= self._warned_wall_s.get(container_id, -math.inf) + WARNING_S:
+                self._evicted.add(container_id)
+                self.host.evict(running[victim.parts], kind)
+        # If no task is at fault, the disk may be full only for a moment, and results can wait.
+        self._short_since_wall_s = min(self._short_since_wall_s, now_wall_s)
+        is_brief = now_wall_s - self._short_since_wall_s < WARNING_S
+        may_wait = (
+            is_brief and sum(x.size[kind] for x in running.values()) < needed * capacity[kind]
+        )
+        due = [self._known[x.parts] for x in relief.remove if not (x.is_result and may_wait)]
+        return self._remove(due, now_wall_s, _Cause.SHORTAGE)
 
     def _volume_checks(self) -> list[tuple[int, float]]:
         """Return BYTES or INODES, with the free fraction, if volumes may be using the reserve."""
@@ -385,28 +434,27 @@ class Collector:
         ended = {each.parts for each in sandboxes}
         running = {x.container.parts: x for x in measured if x.container.parts not in ended}
         self._census.completed(sandboxes, self.patience_s)
-        sized = [
+        completed = [
             self._holding(x, size[kind] / capacity[kind], now_wall_s)
             for x in sandboxes
             if (size := x.size) is not None
         ]
-        completed = [each for each in sized if not each.covered]
 
         def hold(parts: tuple[str, ...], uid: int, size: Size, allocated_bytes: float) -> Holding:
             total = size[kind] / capacity[kind]
             # Apply the `disk` allocation to inodes too. For example, allocating 10% of the file
             # system's bytes also covers 10% of its inodes.
             covered = min(total, allocated_bytes / capacity.bytes)
-            return Holding(parts, uid, total - covered, covered=covered)
+            is_run = self.results.get(parts[-1]) is not None
+            return Holding(parts, uid, total - covered, covered=covered, is_result=is_run)
 
         excess = [hold(at, x.uid, x.size, x.container.allocated_bytes) for at, x in running.items()]
         kept = [hold(x.path.parts, x.uid, x.size, x.allocated_bytes) for x in shares]
-        kept += (each for each in sized if each.covered)
         explained = sum(each.size + each.covered for each in (*completed, *excess, *kept))
         unknown = 0.0
         if (
             not is_complete
-            or len(sized) < len(sandboxes)
+            or len(completed) < len(sandboxes)
             or None in deleting
             or self._is_freeing_unmeasured()
         ):
@@ -414,11 +462,9 @@ class Collector:
         return Ledger(completed, excess, self._limits.allowance, unknown, kept), running
 
     def _holding(self, each: SandboxInfo, size: float, now_wall_s: float) -> Holding:
-        if self._retention.is_protected(each):
-            return Holding(each.parts, each.uid, 0.0, covered=size or math.ulp(0))
         age_s = max(0.0, now_wall_s - each.idle_since_wall_s)
-        is_output = self._retention.is_trimmed(each)
-        return Holding(each.parts, each.uid, size, age_s, each.published, is_output=is_output)
+        is_result = self._retention.is_trimmed(each)
+        return Holding(each.parts, each.uid, size, age_s, each.published, is_result=is_result)
 
     def _is_freeing_unmeasured(self) -> bool:
         """Return whether unmeasured disk space is about to be freed.
@@ -436,18 +482,18 @@ class Collector:
             for each in self._completed()
         )
 
-    def _remove(self, due: list[SandboxInfo], now_wall_s: float) -> int:
+    def _remove(self, due: list[SandboxInfo], now_wall_s: float, cause: _Cause = _Cause.AGE) -> int:
         grace_s = min(GRACE_S, self._limits.interval_s) if self.urgent else 0.0
         by_tenant: dict[int, list[SandboxInfo]] = defaultdict(list)
         for each in due:
-            if now_wall_s - each.idle_since_wall_s >= grace_s:
+            if cause is _Cause.REQUEST or now_wall_s - each.idle_since_wall_s >= grace_s:
                 by_tenant[each.uid].append(each)
         removed = 0
         with sandbox.open_root(self._work_dir) as root:
             for uid, own in by_tenant.items():
                 trash, size = Trash(root, TRASH), None
                 try:
-                    taken = self._take(root, trash, own, now_wall_s)
+                    taken = self._take(root, trash, own, now_wall_s, cause)
                     removed += len(taken)
                     if len(sizes := [each.size for each in taken if each.size]) == len(taken):
                         size = Size(sum(x.bytes for x in sizes), sum(x.inodes for x in sizes))
@@ -466,12 +512,13 @@ class Collector:
         if found.idle_since_wall_s > each.idle_since_wall_s:
             self._known[each.parts] = found
             # The sandbox was modified after it was chosen. Keep it, unless the disk is so full that
-            # sandboxes of any age are removed.
-            return self._usage(self._work_dir) >= 1.0 - self._limits.headroom
+            # sandboxes of any age are removed. Results are not removed for their age alone.
+            is_full = self._usage(self._work_dir) >= 1.0 - self._limits.headroom
+            return is_full and not self._retention.is_trimmed(each)
         return True
 
     def _take(
-        self, root: int, trash: Trash, due: list[SandboxInfo], now_wall_s: float
+        self, root: int, trash: Trash, due: list[SandboxInfo], now_wall_s: float, cause: _Cause
     ) -> list[SandboxInfo]:
         """Move sandboxes to the trash, and return the ones that were moved."""
         mounts = mounted_beneath(Path(self._work_dir))
@@ -484,7 +531,12 @@ class Collector:
             if any(mount == path or mount.startswith(path + "/") for mount in mounts):
                 self._skip(each, "something is mounted in it")
                 continue
-            if self._retention.trim(each):
+            is_early = cause is _Cause.SHORTAGE and self._retention.is_trimmed(each)
+            if is_early:
+                self.host.report_removal(each.parts)
+            if cause is not _Cause.REQUEST and self._retention.shrink(
+                each, now_wall_s, is_early=is_early
+            ):
                 continue
             removal = Removal(each.container_id, each.parts[3], each.parts[5], now_wall_s)
             # Record it first, so that a concurrent reader learns why it is missing.
@@ -497,7 +549,7 @@ class Collector:
                 continue
             taken.append(each)
             del self._known[each.parts]
-            self.outputs.forget(each.container_id)
+            self.results.forget(each.container_id)
             self._removed.inc()
             self._remember(removal)
         return taken

@@ -9,6 +9,7 @@ from agent.isolation.base import Limitation
 from agent.isolation.disk.isolator import MB, limit_of
 from agent.sandboxes.census import Measured, Running
 from agent.sandboxes.inventory import INODES
+from agent.sandboxes.pressure import WARNING_S
 from mesos_py.base.human_units import format_size
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -27,15 +28,29 @@ def describe(executor: Executor) -> Running:
 def limitation(victim: Measured, kind: int) -> Limitation:
     """Build the `Limitation` for a container that is killed because bytes or inodes ran out."""
     allocated = victim.container.allocated_bytes
+    return Limitation(
+        pb.TaskStatus.REASON_CONTAINER_LIMITATION_DISK,
+        _describe_excess(victim, kind),
+        Resources.of(disk=allocated / MB) if allocated else Resources(),
+    )
+
+
+def warning(victim: Measured, kind: int) -> Limitation:
+    """Build the `Limitation` that warns of `limitation`."""
+    threat = f"It will be stopped in {WARNING_S:g} s unless the disk has room by then"
+    message = f"{_describe_excess(victim, kind)}. {threat}"
+    return Limitation(pb.TaskStatus.REASON_CONTAINER_LIMITATION, message, Resources(), fatal=False)
+
+
+def _describe_excess(victim: Measured, kind: int) -> str:
+    allocated = victim.container.allocated_bytes
     state, used = "nearly full", format_size(victim.size.bytes)
     if kind == INODES:
         state, used = "nearly out of inodes", f"{victim.size.inodes:,} files"
     requested = f"{format_size(allocated)} of" if allocated else "no"
-    return Limitation(
-        pb.TaskStatus.REASON_CONTAINER_LIMITATION_DISK,
+    return (
         f"The agent's disk is {state}, and this task's user is furthest above its allocation: "
-        f"the task stores {used} and requested {requested} disk. Request more disk",
-        Resources.of(disk=allocated / MB) if allocated else Resources(),
+        f"the task stores {used} and requested {requested} disk"
     )
 
 

@@ -59,21 +59,15 @@ class SandboxFlags:
         kind=flags.duration_s,
         check=at_least(0.01),
         group="Sandboxes and task logs",
-        help="Time to keep the declared outputs of a completed task, with its logs",
-    )
-    outputs_allowance: float = flag(
-        0.01,
-        kind=flags.number,
-        check=between(0, 0.15),
-        group="Sandboxes and task logs",
-        help="Fraction of the disk in which each user's outputs are kept even on a full disk",
+        help="Time to keep the results and logs of a run",
     )
     gc_delay_s: float = flag(
         604_800.0,
         kind=flags.duration_s,
         check=at_least(0),
         group="Sandboxes and task logs",
-        help="Maximum time to keep a completed task's sandbox; shrinks as the disk fills",
+        help="Maximum time to keep a completed task's sandbox, apart from results; "
+        "shrinks as the disk fills",
     )
     gc_disk_headroom: float = flag(
         0.1,
@@ -82,7 +76,7 @@ class SandboxFlags:
         group="Sandboxes and task logs",
         help=(
             "Fraction of the disk to keep free; with less, the completed sandboxes of the user "
-            "who stores most are removed at once"
+            "who stores most are removed at once, apart from results"
         ),
     )
     disk_watch_interval_s: float = flag(
@@ -121,7 +115,6 @@ class SandboxFlags:
                 interval_s=self.disk_watch_interval_s,
                 evict=evict,
                 outputs_retention_s=self.outputs_retention_s,
-                outputs_allowance=self.outputs_allowance,
             ),
             venv_cache_bytes=self.venv_cache_size_bytes,
             rotation=rotation.Limits(

@@ -21,6 +21,10 @@ class Host:
     running: Callable[[], Iterable[Running]] = tuple
     # Kills a container to free disk space. The second argument, BYTES or INODES, says what ran out.
     evict: Callable[[Measured, int], None] = lambda *_: None
+    # Tells a container's owner that `evict` may follow.
+    warn: Callable[[Measured, int], None] = lambda *_: None
+    # Tells the owner of the sandbox with this path that its results were removed early.
+    report_removal: Callable[[tuple[str, ...]], None] = lambda _: None
     # Kills a container because the volume with the given name is filling the disk.
     stop_writer: Callable[[Measured, str], None] = lambda *_: None
     volumes: Callable[[], Iterable[Stored]] = tuple

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from agent.core.state.effects import ContainerSpec
 from agent.core.state.records import Executor
 from agent.os_level import temp_dirs
-from agent.sandboxes import collector, rotation
+from agent.sandboxes import collector, result_trees, rotation
 from agent.sandboxes.host import Host
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
+from agent.sandboxes.results import Kept
 from agent.sandboxes.temporary import TempDirs
 from agent.sandboxes.venv_cache import VenvCache
 from agent.volumes.secrets import SecretStore
 from mesos_py.telemetry.metrics import Metrics
+from mesos_py.v1.types_pb2 import TaskResults
 
 # How many times an image pull tries to free disk space while sandboxes are still being measured or
 # deleted.
@@ -50,6 +53,7 @@ class SandboxManager:
         self._collector = collector.Collector(
             str(work_dir), limits.collector, self.is_live, self.removals, metrics
         )
+        self.results = self._collector.results
         self._work_dir, self._interval_s = work_dir, limits.collector.interval_s
         self._venvs = VenvCache(
             work_dir, limits.venv_cache_bytes, self._with_venvs, self._collector.deletions
@@ -58,17 +62,18 @@ class SandboxManager:
             str(work_dir), limits.rotation, lambda: self._live, metrics
         )
 
-    def start(self, live: Mapping[str, Executor]) -> None:
+    def start(self, live: Mapping[str, Executor], *others: Coroutine[Any, Any, None]) -> None:
         """Start garbage collection and log rotation.
 
         `live` must contain every active container from now on. Any other sandbox may be deleted.
+        `others` run until `close`.
         """
         self._live = live
         self._secrets.remove_all_but(live)
         for parts in self.temp_dirs.recover(live):
             self._collector.deletions.remove_temporary(parts)
         runs = (self._collector.run(), self._rotator.run(), self._venvs.run(self._interval_s))
-        self._tasks += [asyncio.create_task(each) for each in runs]
+        self._tasks += [asyncio.create_task(each) for each in (*runs, *others)]
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -77,11 +82,26 @@ class SandboxManager:
         self.temp_dirs.close(in_use=bool(self._live))
         await asyncio.to_thread(self._collector.deletions.wait, collector.PATIENCE_S)
 
-    def declare_outputs(self, container_id: str, patterns: Sequence[str]) -> None:
-        self._collector.outputs.declare(container_id, patterns)
+    def starting(self, spec: ContainerSpec) -> None:
+        """Record whether a container that is about to start keeps its results."""
+        if (task := spec.task) is not None and (task.keep_results or task.outputs):
+            self.results.add(spec.container_id, Kept(list(task.outputs), spec.needs_fetch))
 
-    def settle_outputs(self, parts: tuple[str, ...], now_wall_s: float) -> str:
-        return self._collector.outputs.settle(parts, now_wall_s)
+    def fetched(self, container_id: str, inputs_ns: tuple[int, int]) -> None:
+        self.results.update(container_id, is_fetching=False, inputs_ns=inputs_ns)
+
+    def results_of(self, parts: tuple[str, ...]) -> TaskResults | None:
+        """Describe the results of a container that has ended, if it has any."""
+        if (kept := self.results.get(parts[-1])) is None:
+            return None
+        try:
+            with result_trees.opened(str(self._work_dir), parts, kept) as (_, tree):
+                return tree.summary()
+        except OSError:
+            return None
+
+    def discard(self, parts: tuple[str, ...]) -> bool:
+        return self._collector.discard(parts)
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Handle the exit of the container with sandbox `parts`, which is () if it is unknown."""

@@ -21,6 +21,9 @@ RESERVE: Final = 0.05
 # Each tenant gets an allowance of disk space for its newest sandboxes. With more tenants than this,
 # the allowances shrink, so that their total stays the same.
 MAX_ALLOWANCES: Final = 5
+# How long a run may continue after the warning that it fills the disk, and how long a shortage that
+# no task has caused may last before results are removed.
+WARNING_S: Final = 30.0
 
 
 class Holding(NamedTuple):
@@ -36,8 +39,9 @@ class Holding(NamedTuple):
     published: bool = False
     # The usage that falls within a `disk` allocation. It is not included in `size`.
     covered: float = 0.0
-    # Whether only outputs and logs are left of a sandbox. They go last, and only from a full disk.
-    is_output: bool = False
+    # Whether this is a run that keeps its results, or the results and logs of an ended one. Those
+    # go last, and only if the agent could otherwise not stay in service.
+    is_result: bool = False
 
 
 class Relief(NamedTuple):
@@ -62,7 +66,8 @@ class Ledger:
             removal.
 
     Attributes:
-        surplus: The completed sandboxes that do not fit in their tenant's allowance.
+        surplus: The completed sandboxes, except results, that do not fit in their tenant's
+            allowance.
     """
 
     def __init__(
@@ -88,14 +93,15 @@ class Ledger:
             self._loads[uid] += size
         self._spared: list[Holding] = []
         self.surplus: list[Holding] = []
-        for each in newest_first:
+        self._results = [each for each in reversed(newest_first) if each.is_result]
+        for each in (each for each in newest_first if not each.is_result):
             if each.size < left[each.uid]:
                 left[each.uid] -= each.size
                 self._spared.append(each)
             else:
                 self.surplus.append(each)
         for holdings in (self._spared, self.surplus):
-            holdings.sort(key=lambda each: (each.is_output, each.published, -each.age_s))
+            holdings.sort(key=lambda each: (each.published, -each.age_s))
 
     def aged(self, usage: float, limit_s: Callable[[float, bool], float]) -> list[Holding]:
         """Choose the sandboxes that have exceeded their maximum age.
@@ -109,7 +115,7 @@ class Ledger:
         her `disk` allocations counts in full.
         """
         chosen = []
-        for each in self._heaviest_first([x for x in self.surplus if not x.is_output]):
+        for each in self._heaviest_first(self.surplus):
             own = self._loads[each.uid]
             others = {uid: load for uid, load in self._loads.items() if uid != each.uid}
             if not self._is_large(each.uid):
@@ -124,7 +130,8 @@ class Ledger:
     def relieve(self, needed: float, margin: float, *, may_evict: bool) -> Relief:
         """Choose sandboxes to remove and containers to kill in order to free `needed` space.
 
-        Up to `margin` more is freed, but only from the sandboxes of the largest disk users.
+        Up to `margin` more is freed, but only from the sandboxes of the largest disk users. Runs
+        may be chosen even without `may_evict`.
         """
         relief = Relief([], [])
 
@@ -145,22 +152,37 @@ class Ledger:
         # `floor` is the largest amount of unremovable data that any tenant has. Tenants that use
         # less space than `floor` are exempt below, because they are not the main cause of the
         # shortage.
-        fixed = {x: self._kept[x] + (0 if may_evict else self._excess[x]) for x in self._loads}
-        floor = max(fixed.values(), default=0.0)
+        stoppable = [each for each in self._running if may_evict or each.is_result]
+        stoppable_excess = _totals(stoppable)
+        fixed = (self._kept[x] + self._excess[x] - stoppable_excess[x] for x in self._loads)
+        floor = max(fixed, default=0.0)
 
-        def liable(group: list[Holding]) -> list[Holding]:
-            return [each for each in group if self._loads[each.uid] >= floor]
+        def liable(group: list[Holding], least: float = floor) -> list[Holding]:
+            return [each for each in group if self._loads[each.uid] >= least]
 
-        victims = liable(self._evictable()) if may_evict else []
-        last_resorts = [] if self._unknown else [liable(modest), liable(self._spared)]
+        stored, evictable = _totals(self._results), self._evictable(stoppable)
+        victims = liable([x for x in evictable if not x.is_result], max([floor, *stored.values()]))
+        runs = liable([each for each in evictable if each.is_result])
+        # A run that is larger than its user's results is the cause of the shortage, and must not be
+        # fed with those results. Otherwise, old results are worth less than the work of a run.
+        causes = [each for each in runs if self._excess[each.uid] > stored[each.uid]]
+        valuable = [*causes, *liable(self._results), *(x for x in runs if x not in causes)]
+        last_resorts = [] if self._unknown else [liable(modest), liable(self._spared), valuable]
         if sum(each.size for group in (victims, *last_resorts) for each in group) < needed:
             return relief  # Other data fills the disk, so more removals would not free enough.
         for group in (victims, *last_resorts):
             for each in self._heaviest_first(group):
                 if needed <= 0:
-                    return relief
-                take(each, relief.evict if group is victims else relief.remove)
-        return relief
+                    break
+                take(each, relief.evict if each in evictable else relief.remove)
+        # The last choice may be so large that earlier, smaller results can stay after all.
+        remove = []
+        for each in reversed(relief.remove):
+            if each.is_result and needed + each.size <= 0:
+                needed += each.size
+            else:
+                remove.append(each)
+        return Relief(remove[::-1], relief.evict)
 
     def admit(self, uid: int, incoming: float, needed: float) -> list[Holding]:
         """Choose sandboxes to remove to free `needed` space for an image pull by tenant `uid`.
@@ -170,7 +192,7 @@ class Ledger:
         exceeds LARGE. Returns [] if that cannot free enough space.
         """
         chosen = []
-        for each in self._heaviest_first([x for x in self.surplus if not x.is_output]):
+        for each in self._heaviest_first(self.surplus):
             is_liable = each.uid == uid or self._loads[each.uid] > self._loads[uid] + incoming
             if needed > 0 and is_liable and self._is_large(each.uid):
                 chosen.append(each)
@@ -192,10 +214,10 @@ class Ledger:
         """Return whether the sandboxes of a tenant's ended tasks fill over LARGE of the disk."""
         return self._loads[uid] - self._excess[uid] - self._kept[uid] > LARGE
 
-    def _evictable(self) -> list[Holding]:
+    def _evictable(self, running: list[Holding]) -> list[Holding]:
         """Return the containers to kill so that no tenant is far above its `disk` allocations."""
         excess, found = dict(self._excess), []
-        for each in self._running:
+        for each in running:
             if each.size and excess[each.uid] > max(self._allowance, self._unknown):
                 excess[each.uid] -= each.size
                 found.append(each)

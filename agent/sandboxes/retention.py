@@ -1,61 +1,93 @@
-"""The rules by which the garbage collector treats sandboxes that have outputs.
+"""The rules by which the garbage collector treats sandboxes that hold results.
 
-Such a sandbox ages like any other, but is then *trimmed* to its outputs and logs instead of being
-removed. The rest goes when the retention period ends, or without a promise, when the disk is full.
+When another sandbox would be removed, such a sandbox is only *trimmed* of what can be had again:
+its inputs, environments and caches. The rest goes at the end of the retention period. A full disk
+first *strips* a sandbox to its logs, which are small and tell the owner what happened.
 """
 
 from __future__ import annotations
 
+import os
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 from agent.os_level.tree_removal import Trash
+from agent.sandboxes import result_trees
 from agent.sandboxes.deletions import Deletions
 from agent.sandboxes.inventory import SandboxInfo
-from agent.sandboxes.outputs import Outputs
+from agent.sandboxes.results import Kept, Results
 
-# Some file systems allocate a file's blocks seconds after the write.
-_SLACK: Final = 2
+# Stripping a smaller sandbox would free next to nothing.
+_MIN_STRIPPED_BYTES: Final = 1 << 20
 
 
 class Retention:
-    """The collector's view of `outputs`."""
+    """The collector's view of `results`.
 
-    def __init__(self, outputs: Outputs, period_s: float, deletions: Deletions) -> None:
-        self._outputs, self._period_s, self._deletions = outputs, period_s, deletions
-        self.trimming: set[str] = set()
+    Attributes:
+        changing: The containers whose sandboxes are being trimmed or stripped.
+    """
+
+    def __init__(
+        self, work_dir: str, results: Results, period_s: float, deletions: Deletions
+    ) -> None:
+        self._work_dir, self._results = work_dir, results
+        self._period_s, self._deletions = period_s, deletions
+        self.changing: set[str] = set()
 
     def is_trimmed(self, each: SandboxInfo) -> bool:
-        kept = self._outputs.get(each.container_id)
+        kept = self._results.get(each.container_id)
         return kept is not None and kept.is_trimmed
 
-    def is_protected(self, each: SandboxInfo) -> bool:
-        """Return whether only promised outputs are left, to which the user has added no data."""
-        kept = self._outputs.get(each.container_id)
-        if kept is None or not (kept.is_trimmed and kept.promised_bytes):
-            return False
-        return each.size is None or each.size.bytes <= kept.promised_bytes * _SLACK
+    def needs_trimming(self, each: SandboxInfo) -> bool:
+        kept = self._results.get(each.container_id)
+        return kept is not None and not kept.is_trimmed
 
-    def elapsed(self, each: SandboxInfo, now_wall_s: float, max_age_s: float) -> float:
-        """Return the part of the retention period that has passed."""
-        kept = self._outputs.get(each.container_id)
-        age_s = now_wall_s - ((kept and kept.ended_wall_s) or each.idle_since_wall_s)
-        return max(0.0, min(age_s, max_age_s)) / self._period_s
+    def has_expired(self, each: SandboxInfo, now_wall_s: float, max_age_s: float) -> bool:
+        """Return whether a sandbox has results whose retention period has passed."""
+        is_old = min(now_wall_s - each.idle_since_wall_s, max_age_s) >= self._period_s
+        return is_old and self._results.get(each.container_id) is not None
 
-    def trim(self, each: SandboxInfo) -> bool:
-        """Start to trim a sandbox that is due. Return False if the whole sandbox must go."""
-        if (kept := self._outputs.get(each.container_id)) is None or kept.is_trimmed:
+    def shrink(self, each: SandboxInfo, now_wall_s: float, *, is_early: bool) -> bool:
+        """Start to trim or strip a sandbox that is due. Return False if all of it must go.
+
+        `is_early` says that a trimmed sandbox is due because the disk is full.
+        """
+        if (kept := self._results.get(each.container_id)) is None:
             return False
-        if not kept.ended_wall_s:
-            # A reboot ended the container.
-            self._outputs.settle(each.parts, each.idle_since_wall_s)
-        self.trimming.add(each.container_id)
-        self._deletions.remove_with(each.uid, partial(self._trim, each))
+        is_large = each.size is not None and each.size.bytes >= _MIN_STRIPPED_BYTES
+        if not kept.is_trimmed:
+            self._start(each, partial(self._trim, each, kept, now_wall_s))
+        elif is_early and is_large and not kept.removed_wall_s:
+            # Record it first, so that no reader takes a part of the results for all of them.
+            self._results.update(each.container_id, removed_wall_s=now_wall_s)
+            self._start(each, partial(self._strip, each, kept))
+        else:
+            return False
         return True
 
-    def _trim(self, each: SandboxInfo, trash: Trash) -> None:
-        try:
-            self._outputs.trim(each.parts, trash)
-        finally:
-            each.size = None
-            self.trimming.discard(each.container_id)
+    def _start(self, each: SandboxInfo, change: Callable[[Trash], None]) -> None:
+        def run(trash: Trash) -> None:
+            try:
+                change(trash)
+            finally:
+                self._results.update(each.container_id, is_trimmed=True)
+                each.size = None
+                self.changing.discard(each.container_id)
+
+        self.changing.add(each.container_id)
+        self._deletions.remove_with(each.uid, run)
+
+    def _trim(self, each: SandboxInfo, kept: Kept, now_wall_s: float, trash: Trash) -> None:
+        with result_trees.opened(self._work_dir, each.parts, kept) as (fd, tree):
+            written_wall_s = tree.trim(trash.take)
+            # The sandbox's time gives its age. If a power failure ended the task, that time may be
+            # weeks before the task's last checkpoint.
+            each.idle_since_wall_s = max(each.idle_since_wall_s, min(written_wall_s, now_wall_s))
+            os.utime(fd, (each.idle_since_wall_s,) * 2)
+
+    def _strip(self, each: SandboxInfo, kept: Kept, trash: Trash) -> None:
+        with result_trees.opened(self._work_dir, each.parts, kept) as (fd, tree):
+            tree.strip(trash.take)
+            os.utime(fd, (each.idle_since_wall_s,) * 2)

@@ -14,6 +14,7 @@ from typing import Any, Final
 import grpc.aio
 
 from master.api.grpc_streams import add_streams
+from master.api.operator import outputs
 from master.api.operator.call_table import authorize
 from master.api.operator.master_info import flags_response, health_response, version_response
 from master.api.operator.service import OperatorService
@@ -197,6 +198,19 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     ) -> agent_pb2.OutputResponse:
         async with self._leading(context) as (operator, caller):
             return await operator.ReadOutput(request, context, caller)
+
+    async def RemoveSandbox(
+        self, request: agent_pb2.ReadLogRequest, context: Context
+    ) -> agent_pb2.Removed:
+        async with self._leading(context, Realm.FRAMEWORKS) as (operator, caller):
+            return await operator.sandboxes.remove(request, caller)
+
+    async def GetOutputs(
+        self, request: agent_pb2.OutputsRequest, context: Context
+    ) -> AsyncIterator[agent_pb2.OutputsReply]:
+        async with self._leading(context, Realm.AGENTS) as (operator, caller):
+            async for reply in outputs.serve(operator.cluster, operator.sandboxes, request, caller):
+                yield reply
 
     async def WriteInput(
         self, request: transfer_pb2.InputRequest, context: Context

@@ -10,6 +10,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "job": "Manage services, batch jobs and schedules.",
         "logs": "Print the output of a run, job or task.",
         "cp": "Copy a file or folder from the sandbox of a task.",
+        "rm": "Delete the results and logs of ended runs.",
         "exec": "Run a command in the container of a task.",
         "signal": "Send a signal to the programs of a run, job or task.",
         "kill": "Kill a task.",

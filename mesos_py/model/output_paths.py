@@ -12,6 +12,8 @@ from typing import Final
 from mesos_py.errors import InvalidValue
 
 MAX_PATTERNS: Final = 32
+# The number of tasks whose outputs a task can start with.
+MAX_SOURCES: Final = 8
 _MAX_BYTES: Final = 255
 # The start of the reason that an agent gives for a pattern that matches nothing.
 NOT_WRITTEN: Final = "the task wrote no file for the output"
@@ -59,13 +61,6 @@ class Selection:
             if each in self.matched or _matches(name, each.split("/")[depth])
         )
         return Selection(left, depth + 1)
-
-    def names(self) -> set[str] | None:
-        """Return the only names in this folder that can match, or None if any name may."""
-        if self.matched:
-            return None
-        found = {each.split("/")[self._depth] for each in self._patterns}
-        return None if any(re.search(r"[*?\[]", each) for each in found) else found
 
     def includes(self, *, is_folder: bool) -> bool:
         """Return whether this entry is an output, or a folder that may contain one."""

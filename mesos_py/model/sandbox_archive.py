@@ -11,19 +11,25 @@ file that shrinks while it is read, and names are single path components.
 
 from __future__ import annotations
 
+import io
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import BinaryIO, Final, NamedTuple
 
 from mesos_py.errors import MesosPyError
 
 # The virtual path prefix that requests an archive, including the format version. An agent without
 # support for this version sees an ordinary absolute path, and rejects the request.
 PREFIX: Final = "/archive/1/"
-# The virtual path of an archive of the sandbox that has only the declared outputs and the logs.
+# The virtual path of an archive of the sandbox that has only the outputs and the logs. If a task
+# declares no outputs, they are the files that the task has created or changed.
 OUTPUTS: Final = PREFIX + "/outputs"
+# Archives for another task, without the logs: all outputs, and only those that the task wrote.
+GIVEN: Final = PREFIX + "/given"
+CHANGED: Final = PREFIX + "/changed"
 MAX_DEPTH: Final = 100
+_MAX_DATA_BYTES: Final = 64 << 20
 _HEADER: Final = struct.Struct("!BHQHI")
 
 
@@ -40,13 +46,21 @@ class Kind(IntEnum):
 
 
 class Record(NamedTuple):
-    """One record. `data` is content, a link's target, or the reason for ABORT or MISSING."""
+    """One record.
+
+    `data` is content, a link's target, or the reason for ABORT or MISSING. For FILE and DIRECTORY,
+    it is the modification time in nanoseconds, in decimal digits.
+    """
 
     kind: Kind
     name: bytes = b""
     data: bytes = b""
     mode: int = 0
     size: int = 0
+
+    @property
+    def mtime_ns(self) -> int:
+        return int(self.data)
 
     def encode(self) -> bytes:
         header = _HEADER.pack(self.kind, self.mode, self.size, len(self.name), len(self.data))
@@ -55,19 +69,21 @@ class Record(NamedTuple):
 
 def decode(chunk: bytes) -> Iterator[Record]:
     """Yield the records of a chunk. Raises MesosPyError if it is malformed."""
-    end = 0
-    while end < len(chunk):
+    return read(io.BytesIO(chunk))
+
+
+def read(stream: BinaryIO) -> Iterator[Record]:
+    """Yield the records of a buffered stream. Raises MesosPyError if it is malformed."""
+    while header := stream.read(_HEADER.size):
         try:
-            number, mode, size, name_bytes, data_bytes = _HEADER.unpack_from(chunk, end)
+            number, mode, size, name_bytes, data_bytes = _HEADER.unpack(header)
             kind = Kind(number)
         except struct.error, ValueError:
             raise malformed("invalid record header") from None
-        name_at = end + _HEADER.size
-        data_at = name_at + name_bytes
-        end = data_at + data_bytes
-        if end > len(chunk):
+        name, data = stream.read(name_bytes), stream.read(min(data_bytes, _MAX_DATA_BYTES))
+        if (len(name), len(data)) != (name_bytes, data_bytes):
             raise malformed("truncated record")
-        yield Record(kind, chunk[name_at:data_at], chunk[data_at:end], mode, size)
+        yield Record(kind, name, data, mode, size)
 
 
 def malformed(reason: str) -> MesosPyError:

@@ -125,6 +125,11 @@ class AgentFilesStub(object):
                 request_serializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_agent__pb2.FileList.FromString,
                 _registered_method=True)
+        self.RemoveSandbox = channel.unary_unary(
+                '/mesos_py.v1.agent.AgentFiles/RemoveSandbox',
+                request_serializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_agent__pb2.Removed.FromString,
+                _registered_method=True)
 
 
 class AgentFilesServicer(object):
@@ -150,6 +155,13 @@ class AgentFilesServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RemoveSandbox(self, request, context):
+        """Deletes the sandbox of an ended task. Only the master may call it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AgentFilesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -167,6 +179,11 @@ def add_AgentFilesServicer_to_server(servicer, server):
                     servicer.ListFiles,
                     request_deserializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_agent__pb2.FileList.SerializeToString,
+            ),
+            'RemoveSandbox': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveSandbox,
+                    request_deserializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_agent__pb2.Removed.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -251,6 +268,33 @@ class AgentFiles(object):
             '/mesos_py.v1.agent.AgentFiles/ListFiles',
             mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
             mesos__py_dot_v1_dot_agent__pb2.FileList.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveSandbox(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.agent.AgentFiles/RemoveSandbox',
+            mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
+            mesos__py_dot_v1_dot_agent__pb2.Removed.FromString,
             options,
             channel_credentials,
             insecure,

@@ -66,6 +66,8 @@ class AgentFilesStub:
     ReadOutput: _grpc.UnaryUnaryMultiCallable[_agent_pb2.OutputRequest, _agent_pb2.OutputResponse]
     ListFiles: _grpc.UnaryUnaryMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.FileList]
     """Lists the directory `path` of a task's sandbox, which is empty for the sandbox itself."""
+    RemoveSandbox: _grpc.UnaryUnaryMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.Removed]
+    """Deletes the sandbox of an ended task. Only the master may call it."""
 
 @_typing.type_check_only
 class AgentFilesAsyncStub(AgentFilesStub):
@@ -76,6 +78,8 @@ class AgentFilesAsyncStub(AgentFilesStub):
     ReadOutput: _aio.UnaryUnaryMultiCallable[_agent_pb2.OutputRequest, _agent_pb2.OutputResponse]  # type: ignore[assignment]
     ListFiles: _aio.UnaryUnaryMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.FileList]  # type: ignore[assignment]
     """Lists the directory `path` of a task's sandbox, which is empty for the sandbox itself."""
+    RemoveSandbox: _aio.UnaryUnaryMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.Removed]  # type: ignore[assignment]
+    """Deletes the sandbox of an ended task. Only the master may call it."""
 
 class AgentFilesServicer(metaclass=_abc_1.ABCMeta):
     """Served by each agent. The master proxies it, so clients only need to reach the master."""
@@ -101,6 +105,14 @@ class AgentFilesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_agent_pb2.FileList, _abc.Awaitable[_agent_pb2.FileList]]:
         """Lists the directory `path` of a task's sandbox, which is empty for the sandbox itself."""
+
+    @_abc_1.abstractmethod
+    def RemoveSandbox(
+        self,
+        request: _agent_pb2.ReadLogRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_agent_pb2.Removed, _abc.Awaitable[_agent_pb2.Removed]]:
+        """Deletes the sandbox of an ended task. Only the master may call it."""
 
 def add_AgentFilesServicer_to_server(servicer: AgentFilesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

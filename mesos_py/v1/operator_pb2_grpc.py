@@ -52,6 +52,16 @@ class OperatorServiceStub(object):
                 request_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
                 _registered_method=True)
+        self.RemoveSandbox = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/RemoveSandbox',
+                request_serializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_agent__pb2.Removed.FromString,
+                _registered_method=True)
+        self.GetOutputs = channel.unary_stream(
+                '/mesos_py.v1.operator.OperatorService/GetOutputs',
+                request_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputsRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputsReply.FromString,
+                _registered_method=True)
         self.WriteInput = channel.unary_unary(
                 '/mesos_py.v1.operator.OperatorService/WriteInput',
                 request_serializer=mesos__py_dot_v1_dot_transfer__pb2.InputRequest.SerializeToString,
@@ -103,6 +113,20 @@ class OperatorServiceServicer(object):
     def ReadOutput(self, request, context):
         """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
         connected, but its advertised address does not respond.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveSandbox(self, request, context):
+        """Is routed, and fails, like ReadLog. The caller also needs run_tasks for the task's user.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetOutputs(self, request, context):
+        """For agents. NOT_FOUND and PERMISSION_DENIED are final.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -164,6 +188,16 @@ def add_OperatorServiceServicer_to_server(servicer, server):
                     servicer.ReadOutput,
                     request_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.SerializeToString,
+            ),
+            'RemoveSandbox': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveSandbox,
+                    request_deserializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_agent__pb2.Removed.SerializeToString,
+            ),
+            'GetOutputs': grpc.unary_stream_rpc_method_handler(
+                    servicer.GetOutputs,
+                    request_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputsRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputsReply.SerializeToString,
             ),
             'WriteInput': grpc.unary_unary_rpc_method_handler(
                     servicer.WriteInput,
@@ -277,6 +311,60 @@ class OperatorService(object):
             '/mesos_py.v1.operator.OperatorService/ReadOutput',
             mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
             mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveSandbox(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/RemoveSandbox',
+            mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
+            mesos__py_dot_v1_dot_agent__pb2.Removed.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetOutputs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/GetOutputs',
+            mesos__py_dot_v1_dot_agent__pb2.OutputsRequest.SerializeToString,
+            mesos__py_dot_v1_dot_agent__pb2.OutputsReply.FromString,
             options,
             channel_credentials,
             insecure,

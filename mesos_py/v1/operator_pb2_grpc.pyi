@@ -43,6 +43,10 @@ class OperatorServiceStub:
     """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
     connected, but its advertised address does not respond.
     """
+    RemoveSandbox: _grpc.UnaryUnaryMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.Removed]
+    """Is routed, and fails, like ReadLog. The caller also needs run_tasks for the task's user."""
+    GetOutputs: _grpc.UnaryStreamMultiCallable[_agent_pb2.OutputsRequest, _agent_pb2.OutputsReply]
+    """For agents. NOT_FOUND and PERMISSION_DENIED are final."""
     WriteInput: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.InputRequest, _transfer_pb2.InputResponse]
     """Is routed, and fails, like ReadOutput."""
     PutUpload: _grpc.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]
@@ -63,6 +67,10 @@ class OperatorServiceAsyncStub(OperatorServiceStub):
     """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
     connected, but its advertised address does not respond.
     """
+    RemoveSandbox: _aio.UnaryUnaryMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.Removed]  # type: ignore[assignment]
+    """Is routed, and fails, like ReadLog. The caller also needs run_tasks for the task's user."""
+    GetOutputs: _aio.UnaryStreamMultiCallable[_agent_pb2.OutputsRequest, _agent_pb2.OutputsReply]  # type: ignore[assignment]
+    """For agents. NOT_FOUND and PERMISSION_DENIED are final."""
     WriteInput: _aio.UnaryUnaryMultiCallable[_transfer_pb2.InputRequest, _transfer_pb2.InputResponse]  # type: ignore[assignment]
     """Is routed, and fails, like ReadOutput."""
     PutUpload: _aio.UnaryUnaryMultiCallable[_transfer_pb2.PutUploadRequest, _transfer_pb2.PutUploadResponse]  # type: ignore[assignment]
@@ -98,6 +106,22 @@ class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
         """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
         connected, but its advertised address does not respond.
         """
+
+    @_abc_1.abstractmethod
+    def RemoveSandbox(
+        self,
+        request: _agent_pb2.ReadLogRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_agent_pb2.Removed, _abc.Awaitable[_agent_pb2.Removed]]:
+        """Is routed, and fails, like ReadLog. The caller also needs run_tasks for the task's user."""
+
+    @_abc_1.abstractmethod
+    def GetOutputs(
+        self,
+        request: _agent_pb2.OutputsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_agent_pb2.OutputsReply], _abc.AsyncIterator[_agent_pb2.OutputsReply]]:
+        """For agents. NOT_FOUND and PERMISSION_DENIED are final."""
 
     @_abc_1.abstractmethod
     def WriteInput(

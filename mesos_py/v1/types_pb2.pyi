@@ -2533,6 +2533,8 @@ class TaskInfo(_message.Message):
     SIDECARS_FIELD_NUMBER: _builtins.int
     VENV_FIELD_NUMBER: _builtins.int
     OUTPUTS_FIELD_NUMBER: _builtins.int
+    KEEP_RESULTS_FIELD_NUMBER: _builtins.int
+    OUTPUTS_FROM_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     data: _builtins.bytes
     short: _builtins.bool
@@ -2544,6 +2546,10 @@ class TaskInfo(_message.Message):
     venv: _builtins.bool
     """Only for a command task without an image: run in a virtual environment with the packages that
     the sandbox's uv.lock or requirements.txt names.
+    """
+    keep_results: _builtins.bool
+    """Only for a command task: keep the files that it creates or changes, and its logs, for the
+    agent's --outputs-retention. `outputs` implies this.
     """
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
@@ -2585,7 +2591,13 @@ class TaskInfo(_message.Message):
 
     @_builtins.property
     def outputs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Only for a command task: patterns for the sandbox paths that the agent keeps as results."""
+        """Only for a command task: patterns for the sandbox paths that it declares as its outputs."""
+
+    @_builtins.property
+    def outputs_from(self) -> _containers.RepeatedCompositeFieldContainer[Global___OutputSource]:
+        """Only for a command task: the tasks whose outputs it finds in its sandbox when it starts. They
+        replace the files of `command.uris`, and of earlier entries, that have the same paths.
+        """
 
     def __init__(
         self,
@@ -2612,10 +2624,12 @@ class TaskInfo(_message.Message):
         sidecars: _abc.Iterable[Global___TaskProcess] | None = ...,
         venv: _builtins.bool = ...,
         outputs: _abc.Iterable[_builtins.str] | None = ...,
+        keep_results: _builtins.bool = ...,
+        outputs_from: _abc.Iterable[Global___OutputSource] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "outputs", b"outputs", "resources", b"resources", "revocation_cost", b"revocation_cost", "setup", b"setup", "short", b"short", "sidecars", b"sidecars", "task_id", b"task_id", "templates", b"templates", "venv", b"venv"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "keep_results", b"keep_results", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "outputs", b"outputs", "outputs_from", b"outputs_from", "resources", b"resources", "revocation_cost", b"revocation_cost", "setup", b"setup", "short", b"short", "sidecars", b"sidecars", "task_id", b"task_id", "templates", b"templates", "venv", b"venv"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -2631,6 +2645,109 @@ class TaskInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__short) -> _WhichOneofReturnType__short | None: ...
 
 Global___TaskInfo: _TypeAlias = TaskInfo  # noqa: Y015
+
+@_typing.final
+class OutputSource(_message.Message):
+    """An ended command task that has kept its results."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    IS_OWN_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    framework_id: _builtins.str
+    """These may be empty if the master's history has the task."""
+    agent_id: _builtins.str
+    is_own: _builtins.bool
+    """Whether the task is an earlier attempt at the same work. The new task then gets only the
+    outputs that the earlier one wrote, and they count as written by the new task.
+    """
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        framework_id: _builtins.str = ...,
+        agent_id: _builtins.str = ...,
+        is_own: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "is_own", b"is_own", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OutputSource: _TypeAlias = OutputSource  # noqa: Y015
+
+@_typing.final
+class TaskResults(_message.Message):
+    """The files that a task has created or changed in its sandbox, without logs and caches."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FILES_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    HAS_MORE_NAMES_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    HAS_UNDECLARED_FIELD_NUMBER: _builtins.int
+    files: _builtins.int
+    bytes: _builtins.int
+    has_more_names: _builtins.bool
+    is_partial: _builtins.bool
+    """Whether the sandbox has too many files to count them all."""
+    has_undeclared: _builtins.bool
+    """Whether `TaskInfo.outputs` leaves out some of the files."""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The first entries of the sandbox that are, or contain, such files."""
+
+    def __init__(
+        self,
+        *,
+        files: _builtins.int = ...,
+        bytes: _builtins.int = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        has_more_names: _builtins.bool = ...,
+        is_partial: _builtins.bool = ...,
+        has_undeclared: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "files", b"files", "has_more_names", b"has_more_names", "has_undeclared", b"has_undeclared", "is_partial", b"is_partial", "names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskResults: _TypeAlias = TaskResults  # noqa: Y015
+
+@_typing.final
+class MissingOutputs(_message.Message):
+    """An entry of `TaskInfo.outputs_from` that the agent could not fetch."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    IS_LOST_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    reason: _builtins.str
+    is_lost: _builtins.bool
+    """Whether the outputs are gone for good, and not just out of reach."""
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        is_lost: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_lost", b"is_lost", "reason", b"reason", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MissingOutputs: _TypeAlias = MissingOutputs  # noqa: Y015
 
 @_typing.final
 class TaskProcess(_message.Message):
@@ -3248,7 +3365,8 @@ class TaskStatus(_message.Message):
     IDLE_GPUS_FIELD_NUMBER: _builtins.int
     WARNING_FIELD_NUMBER: _builtins.int
     BLOCKING_SINCE_TIME_FIELD_NUMBER: _builtins.int
-    OUTPUTS_WARNING_FIELD_NUMBER: _builtins.int
+    RESULTS_FIELD_NUMBER: _builtins.int
+    MISSING_OUTPUTS_FIELD_NUMBER: _builtins.int
     FAILED_PROBES_FIELD_NUMBER: _builtins.int
     SIDECAR_DOWN_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
@@ -3285,8 +3403,6 @@ class TaskStatus(_message.Message):
     """Set if `warning` says that the owner's work keeps another user waiting: the Unix time at which
     that wait began.
     """
-    outputs_warning: _builtins.str
-    """In the final update of a task with `outputs`: why the agent may remove them early."""
     failed_probes: _builtins.int
     """With `HealthCheck.keep_unhealthy`: how many probes have failed since the last one that passed."""
     sidecar_down: _builtins.bool
@@ -3321,6 +3437,14 @@ class TaskStatus(_message.Message):
     def idle_gpus(self) -> Global___IdleGpus:
         """Set by the master on the TASK_RUNNING updates of a task whose GPUs are idle."""
 
+    @_builtins.property
+    def results(self) -> Global___TaskResults:
+        """In the final update of a task that keeps its results, if it has any."""
+
+    @_builtins.property
+    def missing_outputs(self) -> Global___MissingOutputs:
+        """With `not_on_agent`: the outputs for lack of which the task did not start."""
+
     def __init__(
         self,
         *,
@@ -3353,13 +3477,14 @@ class TaskStatus(_message.Message):
         idle_gpus: Global___IdleGpus | None = ...,
         warning: _builtins.str | None = ...,
         blocking_since_time: _builtins.float | None = ...,
-        outputs_warning: _builtins.str | None = ...,
+        results: Global___TaskResults | None = ...,
+        missing_outputs: Global___MissingOutputs | None = ...,
         failed_probes: _builtins.int | None = ...,
         sidecar_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocking_since_time: _TypeAlias = _typing.Literal["blocking_since_time"]  # noqa: Y015
     _WhichOneofArgType__blocking_since_time: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time"]  # noqa: Y015
@@ -3379,8 +3504,6 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__message: _TypeAlias = _typing.Literal["_message", b"_message"]  # noqa: Y015
     _WhichOneofReturnType__not_on_agent: _TypeAlias = _typing.Literal["not_on_agent"]  # noqa: Y015
     _WhichOneofArgType__not_on_agent: _TypeAlias = _typing.Literal["_not_on_agent", b"_not_on_agent"]  # noqa: Y015
-    _WhichOneofReturnType__outputs_warning: _TypeAlias = _typing.Literal["outputs_warning"]  # noqa: Y015
-    _WhichOneofArgType__outputs_warning: _TypeAlias = _typing.Literal["_outputs_warning", b"_outputs_warning"]  # noqa: Y015
     _WhichOneofReturnType__reason: _TypeAlias = _typing.Literal["reason"]  # noqa: Y015
     _WhichOneofArgType__reason: _TypeAlias = _typing.Literal["_reason", b"_reason"]  # noqa: Y015
     _WhichOneofReturnType__sidecar_down: _TypeAlias = _typing.Literal["sidecar_down"]  # noqa: Y015
@@ -3417,8 +3540,6 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__not_on_agent) -> _WhichOneofReturnType__not_on_agent | None: ...
-    @_typing.overload
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__outputs_warning) -> _WhichOneofReturnType__outputs_warning | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
     @_typing.overload

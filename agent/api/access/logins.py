@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import hmac
+import time
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -16,9 +17,11 @@ from mesos_py.base.address import readable_peer
 from mesos_py.http import access
 from mesos_py.http.access import Access
 from mesos_py.http.stream import cutter
+from mesos_py.security import read_tickets
 from mesos_py.security.caller import Caller, Login, Policy
 from mesos_py.security.grpc_calls import interrupted_if_revoked
 from mesos_py.security.guard import Guard, Realm, grpc_authorization
+from mesos_py.v1.agent_pb2 import ReadLogRequest
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -82,16 +85,19 @@ class Logins:
             yield caller
 
     @contextlib.contextmanager
-    def grpc(self, context: Context) -> Iterator[Caller]:
+    def grpc(self, context: Context, read: ReadLogRequest | None = None) -> Iterator[Caller]:
         """Yield the caller of a gRPC call, and interrupt the call if its access is revoked.
 
-        Raises Unauthenticated, or Forbidden when a permission is withdrawn.
+        With `read`, the master's ticket for that request counts as the master's own token. Raises
+        Unauthenticated, or Forbidden when a permission is withdrawn.
         """
-        caller, peer = self.identify(context)
+        caller, peer = self.identify(context, read)
         with interrupted_if_revoked(self.guard, peer):
             yield caller
 
-    def identify(self, context: Context) -> tuple[Caller, Caller]:
+    def identify(
+        self, context: Context, read: ReadLogRequest | None = None
+    ) -> tuple[Caller, Caller]:
         """Return (caller, peer) for a gRPC call. Raises Unauthenticated.
 
         `peer` is the result of ordinary authentication by `Guard`. If the call carries the bearer
@@ -100,7 +106,10 @@ class Logins:
         """
         token, policy = bearer_token(grpc_authorization(context)), self.guard.policy
         caller: Caller | None = None
-        if token and hmac.compare_digest(token.encode(), self.master_token.encode()):
+        if token and (
+            hmac.compare_digest(token.encode(), self.master_token.encode())
+            or (read and read_tickets.is_valid(token, self.master_token, read, time.time()))
+        ):
             caller = MasterCaller(policy, readable_peer(context.peer()))
         elif (executor := self.executors.bearer(token)) is not None:
             caller = ExecutorCaller(policy, executor, readable_peer(context.peer()))

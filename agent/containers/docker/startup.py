@@ -83,7 +83,7 @@ class ContainerStarter:
 
         Raises NotStarted, MesosPyError, OSError or EngineError.
         """
-        if spec.command.uris:
+        if spec.needs_fetch:
             await unless_killed(container, self._fetcher.run(spec, self._users.find, requester))
         # Create volume directories after fetching, because a volume's source may be a fetched file.
         user = await asyncio.to_thread(self._make_sandbox, spec)

@@ -64,7 +64,7 @@ class Launches:
         """Begin launching a container. Call `flush` afterwards."""
         container = TrackedContainer(spec.container_id, spec.sandbox)
         self._containers.tracked[spec.container_id] = container
-        if spec.command.uris:
+        if spec.needs_fetch:
             self._fetcher.begin(
                 spec,
                 self._users.find,

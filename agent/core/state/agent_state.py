@@ -300,6 +300,7 @@ class AgentState:
             status.limitation.CopyFrom(limitation)
         if returned:
             status.not_on_agent = True
+            status.MergeFrom(pb.TaskStatus(missing_outputs=task.executor.missing_outputs))
         task.fill(status)
         self.apply_status(task, status, now)
 

@@ -52,6 +52,16 @@ class ContainerSpec:
     # Returns the current IP addresses of the owner's services, by host name. Thread-safe.
     host_names: Callable[[], Mapping[str, str]] = dict
 
+    @property
+    def task(self) -> pb.TaskInfo | None:
+        """The task, if the container is that of a command task."""
+        return first if isinstance(first := self.holders[0], pb.TaskInfo) else None
+
+    @property
+    def needs_fetch(self) -> bool:
+        """Whether files must be put in the sandbox before the start."""
+        return bool(self.command.uris or (self.task and self.task.outputs_from))
+
     def has_label(self, key: str) -> bool:
         """Return whether the executor or an initial task has the label."""
         return any(label.key == key for each in self.holders for label in each.labels.labels)

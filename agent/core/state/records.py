@@ -64,7 +64,7 @@ class Exit(NamedTuple):
     is_complete: bool = False
     used: Consumption = UNMEASURED
     gpu_use: GpuUse | None = None
-    outputs_warning: str = ""
+    results: pb.TaskResults | None = None
 
     @property
     def signal(self) -> int | None:
@@ -83,8 +83,8 @@ class Exit(NamedTuple):
     def fill(self, status: pb.TaskStatus) -> None:
         """Set the usage and the exit status in `status`, if they are known."""
         fill_usage(status.total_usage, self)
-        if self.outputs_warning:
-            status.outputs_warning = self.outputs_warning
+        if self.results is not None:
+            status.results.CopyFrom(self.results)
         if self.status is None:
             return
         if self.signal is not None:
@@ -300,6 +300,8 @@ class Executor:
     addresses: tuple[str, ...] = ()
     # The latest reason why the container's launch is waiting.
     wait_reason: str = ""
+    # The outputs of an earlier task for lack of which the launch is about to fail.
+    missing_outputs: pb.MissingOutputs | None = None
     # A description of the sidecars' latest exits.
     sidecar_exits: str = ""
     is_sidecar_down: bool = False

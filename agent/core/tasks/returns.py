@@ -32,6 +32,21 @@ def return_unstarted(s: AgentState, container_id: str, why: str, now: Now) -> No
     container_events.failed(s, container_id, why, now)
 
 
+def return_without_outputs(
+    s: AgentState, container_id: str, missing: pb.MissingOutputs, now: Now
+) -> None:
+    """Return a container's task, so that its scheduler decides whether it can do without outputs.
+
+    The container is forgotten when its launch fails.
+    """
+    executor = s.containers.get(container_id)
+    if executor is not None and not executor.killed:
+        executor.missing_outputs = missing
+        why = f"cannot fetch the outputs of task {missing.task_id}: {missing.reason}"
+        for task in list(executor.tasks.values()):
+            _report(s, task, why, now)
+
+
 def withdraw(s: AgentState, effect: Effect, why: str, now: Now) -> bool:
     """If `effect` launches tasks, report them as never started and return True."""
     if isinstance(effect, LaunchContainer):

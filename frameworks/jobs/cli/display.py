@@ -329,6 +329,7 @@ def show_job(job: Json) -> None:
         ("Next run", _moment(job["next_run_time"])),
         ("Succeeded", _moment(job["last_success_time"])),
         *(("Waiting", wait_reason(each)) for each in job["waits"]),
+        ("Results", job.get("results")),
         ("Warning", job.get("warning")),
         ("Repeat", _repeat_hint(job)),
     ]

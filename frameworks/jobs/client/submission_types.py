@@ -110,13 +110,17 @@ class Submission:
     # The Unix time before which no index starts.
     start_at: float | None = None
     nice: int = 0
-    # Why the latest notification was not sent.
+    # Which outputs were lost, and why the latest notification was not sent.
     warning: str = ""
     # The operator who holds the submission, if any.
     held_by: str = ""
     # As in `Record`, and the number of indices in each such state if `counts` is set.
     run_state: str = ""
     run_counts: Mapping[str, int] = field(default_factory=dict)
+    # Once the submission has ended: which files it has left, and how to fetch them.
+    results: str = ""
+    # The submission or index whose outputs the tasks start with, such as "41" or "41_3".
+    outputs_from: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # Fields that a stored pickle lacks get their defaults.

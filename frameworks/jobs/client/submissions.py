@@ -60,6 +60,7 @@ class SubmissionCalls(DefinitionCalls):
         name_limit: int = 0,
         name_limit_from: int = 0,
         notify: dict[str, Any] | bool = False,
+        outputs_from: Dependency | Receipt | int | None = None,
         dry_run: bool = False,
     ) -> Receipt:
         """Queue a one-off batch job, and send the local files and secrets that it names.
@@ -82,6 +83,8 @@ class SubmissionCalls(DefinitionCalls):
             name_limit_from: The lowest number that counts towards `name_limit`.
             notify: True to get notifications, or keys to set in the job's `notify` table, such as
                 `{"on": ["fail"]}`.
+            outputs_from: The submission, or its one index, whose outputs the tasks start with. If
+                it has not ended and `after` does not name it, the job waits for its success.
             dry_run: Only check the request. The receipt has the number 0.
         """
         request = request_of(job, secret_env, secret_files, is_submission=True)
@@ -91,6 +94,9 @@ class SubmissionCalls(DefinitionCalls):
             keys = {} if notify is True else fields.table("notify", notify)
             body["job"]["notify"] = (own if isinstance(own, dict) else {}) | keys or True
         body["after"] = [asdict(_dependency(each)) for each in after]
+        if outputs_from is not None:
+            parent = _dependency(outputs_from)
+            body["outputs_from"] = {"number": parent.number, "index": parent.index}
         body |= {"details": dict(details or {}), "credential": credential}
         body |= {"hold": hold, "start_at": start_at, "front": front, "nice": nice}
         body |= {"name_limit": name_limit, "name_limit_from": name_limit_from}

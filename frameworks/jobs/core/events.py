@@ -14,6 +14,7 @@ from frameworks.jobs.core.control import (
     returns,
     runs,
     services,
+    trails,
     vacancies,
 )
 from frameworks.jobs.core.control.rollout import is_movable
@@ -219,18 +220,24 @@ def _with_cause(s: State, attempt: Attempt, status: TaskStatus) -> TaskStatus:
     return status
 
 
+def _describe(status: TaskStatus) -> str:
+    text = " ".join(status.message.split()) or outcomes.describe_status(status)
+    is_over_quota = any(each.name == "disk" for each in status.limitation.resources)
+    return f"{text}; raise --disk" if is_over_quota else text
+
+
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
     if attempt.is_revoked and states.is_preempted(status):
         attempt.stopping = ""  # Show the master's message, which names the preemptor.
-    reported, status = status, _with_cause(s, attempt, status)
+    reported, status = status, _with_cause(s, attempt, trails.on_end(s, job, attempt, status))
     is_dropped = status.state == states.TASK_DROPPED and not outcomes.is_handed_back(status)
     if is_dropped and (problem := volumes.creation_failure(s, job, attempt)):
         # Count a failed volume creation as a task failure, so that retries back off. Each failed
         # operation makes the agent re-register.
         status = TaskStatus(state=states.TASK_FAILED, message=problem)
     attempt.reported = status.state
-    text = attempt.note or " ".join(status.message.split()) or outcomes.describe_status(status)
+    text = attempt.note or _describe(status)
     if outcomes.is_maintenance(status):
         text = f"Its agent was drained or stopped: {text}"
     attempt.message = f"{shortened(text, MAX_MESSAGE)} (on {agent_name(attempt.host)})"
@@ -243,7 +250,6 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         job.ended[-1]["message"] += f"; {shortened(reported.signalled, MAX_MESSAGE)}"
     if status is _TIMED_OUT and reported.HasField("exit_status"):
         status = TaskStatus(exit_status=reported.exit_status, signalled=reported.signalled)
-        status.outputs_warning = reported.outputs_warning
         status.MergeFrom(_TIMED_OUT)
     if outcomes.is_handed_back(status):
         # The agent refused the task because the agent is unhealthy, draining or stopping. Delay the
@@ -257,7 +263,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
         (runs if job.type == BATCH else services).on_end(s, job, attempt, status)
     results.record(s, job, attempt, status)
     results.record_usage(s, job, attempt, reported)
-    notifications.on_outputs_at_risk(s, job, attempt, reported.outputs_warning)
+    results.record_files(s, job, attempt, reported)
     if job.type != BATCH:
         vacancies.keep_place(s, job, attempt)
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from frameworks.jobs.core import events
-from frameworks.jobs.core.control import attempts, jobs, notifications
+from frameworks.jobs.core.control import attempts, jobs, notifications, trails
 from frameworks.jobs.core.control import clock as wall_clock
 from frameworks.jobs.core.placement import adoption, claims, demand, ranks, repeats
 from frameworks.jobs.core.placement.gangs import could_fit
@@ -25,7 +25,14 @@ from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import SWEEP_S, State
 from frameworks.jobs.core.state.store import Write
-from frameworks.jobs.core.submissions import admission, conditions, deadlines, endings, holds
+from frameworks.jobs.core.submissions import (
+    admission,
+    conditions,
+    deadlines,
+    endings,
+    holds,
+    sources,
+)
 from frameworks.jobs.core.templates import inputs, refreshes
 from mesos_py.allocation import Outlook
 from mesos_py.base.clock import Clock
@@ -148,7 +155,7 @@ class JobScheduler:
             adoption.on_reported(s, each)
 
     def follow_agents(self, message: Input) -> None:
-        """Note which agents are out of contact. That changes listings, but no decision."""
+        """Note which agents are out of contact."""
         s = self.state
         changed = {*message.absent_agents, *s.absent_agents.intersection(message.no_longer_absent)}
         if not changed:
@@ -258,6 +265,8 @@ class JobScheduler:
             conditions.withhold(s, job)
             conditions.wait_for_namesakes(s, job)
             holds.withhold(s, job)
+            sources.cancel_if_orphaned(s, job)
+            trails.withhold(s, job)
             admission.withhold(s, job)
             claims.place(s, job)
             refreshes.send(s, job)

@@ -47,26 +47,33 @@ class LogRelay:
 
         Raises NotFound if the task never started, and Unavailable if its agent is disconnected.
         """
-        agent = _agent_of(c, sandbox)
-        relayed, stub = _relayed(sandbox.task, request), self._stub(agent)
+        agent = agent_of(c, sandbox)
+        sent, stub = relayed(sandbox.task, request), self._stub(agent)
         with _agent_errors(agent):
-            async for chunk in stub.ReadLog(
-                relayed, metadata=(*metadata_for(agent), NAMES_SANDBOX)
-            ):
+            async for chunk in stub.ReadLog(sent, metadata=(*metadata_for(agent), NAMES_SANDBOX)):
                 yield chunk
 
     async def list_files(
         self, c: Cluster, sandbox: Sandbox, request: agent_pb2.ReadLogRequest
     ) -> agent_pb2.FileList:
         """List a directory of the task's sandbox. Raises like `read`."""
-        agent = _agent_of(c, sandbox)
-        relayed, stub = _relayed(sandbox.task, request), self._stub(agent)
+        agent = agent_of(c, sandbox)
+        sent, stub = relayed(sandbox.task, request), self._stub(agent)
         with _agent_errors(agent):
-            return await stub.ListFiles(relayed, metadata=(*metadata_for(agent), NAMES_SANDBOX))
+            return await stub.ListFiles(sent, metadata=(*metadata_for(agent), NAMES_SANDBOX))
+
+    async def remove(
+        self, c: Cluster, sandbox: Sandbox, request: agent_pb2.ReadLogRequest
+    ) -> agent_pb2.Removed:
+        """Delete the task's sandbox. Raises like `read`."""
+        agent = agent_of(c, sandbox)
+        sent, stub = relayed(sandbox.task, request), self._stub(agent)
+        with _agent_errors(agent):
+            return await stub.RemoveSandbox(sent, metadata=(*metadata_for(agent), NAMES_SANDBOX))
 
     async def details(self, c: Cluster, sandbox: Sandbox) -> history_pb2.TaskDetails:
         """Return the task's command and usage. Raises like `read`."""
-        agent, task = _agent_of(c, sandbox), sandbox.task
+        agent, task = agent_of(c, sandbox), sandbox.task
         launch = history_pb2.Launch(
             framework_id=task.framework_id.value,
             task_id=task.task_id.value,
@@ -137,7 +144,8 @@ def _calling(c: Cluster, agent_id: str) -> Iterator[Agent]:
         raise error from raw
 
 
-def _agent_of(c: Cluster, sandbox: Sandbox) -> Agent:
+def agent_of(c: Cluster, sandbox: Sandbox) -> Agent:
+    """Return the connected agent that has a sandbox. Raises like `LogRelay.read`."""
     task, agent_id = sandbox
     agent = c.agents.get(agent_id)
     if agent is None:
@@ -151,15 +159,16 @@ def _agent_of(c: Cluster, sandbox: Sandbox) -> Agent:
     return agent
 
 
-def _relayed(task: pb.Task, request: agent_pb2.ReadLogRequest) -> agent_pb2.ReadLogRequest:
-    relayed = agent_pb2.ReadLogRequest()
-    relayed.CopyFrom(request)
-    relayed.framework_id.CopyFrom(task.framework_id)
+def relayed(task: pb.Task, request: agent_pb2.ReadLogRequest) -> agent_pb2.ReadLogRequest:
+    """Return the request to make at a task's agent."""
+    sent = agent_pb2.ReadLogRequest()
+    sent.CopyFrom(request)
+    sent.framework_id.CopyFrom(task.framework_id)
     # The agent trusts this field, so it must never come from the client.
-    relayed.ClearField("sandbox")
+    sent.ClearField("sandbox")
     containers = (each.container_status.container_id.value for each in task.statuses)
     if is_terminal(task.state) and (container_id := next(filter(None, containers), "")):
-        relayed.sandbox.CopyFrom(
+        sent.sandbox.CopyFrom(
             agent_pb2.EndedSandbox(
                 agent_id=task.agent_id.value,
                 executor_id=task.executor_id.value or task.task_id.value,
@@ -168,7 +177,7 @@ def _relayed(task: pb.Task, request: agent_pb2.ReadLogRequest) -> agent_pb2.Read
                 user=task.user,
             )
         )
-    return relayed
+    return sent
 
 
 @contextlib.contextmanager

@@ -23,7 +23,7 @@ class SandboxCalls:
 
     def __init__(self, shell: Shell, relay: LogRelay, history: HistoryReader) -> None:
         self._shell = shell
-        self._relay = relay
+        self.relay = relay
         self._history = history
 
     @property
@@ -38,37 +38,43 @@ class SandboxCalls:
         request.only_users[:] = readable_users(
             self._cluster, caller, request.framework_id.value, task_ids
         )
-        return await self._relay.read_output(self._cluster, request)
+        return await self.relay.read_output(self._cluster, request)
 
     async def write_input(self, request: InputRequest, caller: Caller) -> InputResponse:
         """Relay data to a task's stdin. Raises MesosPyError."""
-        return await self._relay.write_input(self._cluster, request, caller)
+        return await self.relay.write_input(self._cluster, request, caller)
 
     async def read_log(
         self, request: agent_pb2.ReadLogRequest, caller: Caller
     ) -> AsyncIterator[agent_pb2.LogChunk]:
         """Stream a file of a task's sandbox. Raises MesosPyError."""
-        sandbox = await self._authorize_sandbox(request, caller)
-        async for chunk in self._relay.read(self._cluster, sandbox, request):
+        sandbox = await self.authorize(request, caller)
+        async for chunk in self.relay.read(self._cluster, sandbox, request):
             yield chunk
 
     async def list_files(
         self, request: agent_pb2.ReadLogRequest, caller: Caller
     ) -> agent_pb2.FileList:
         """List a directory of a task's sandbox. Raises MesosPyError."""
-        sandbox = await self._authorize_sandbox(request, caller)
-        return await self._relay.list_files(self._cluster, sandbox, request)
+        sandbox = await self.authorize(request, caller)
+        return await self.relay.list_files(self._cluster, sandbox, request)
+
+    async def remove(self, request: agent_pb2.ReadLogRequest, caller: Caller) -> agent_pb2.Removed:
+        """Delete the sandbox of an ended task. Raises MesosPyError."""
+        sandbox = await self.authorize(request, caller)
+        # Whoever may run a task as the sandbox's user could also delete its files with that task.
+        caller.require(Action.RUN_TASKS, sandbox.task.user)
+        caller.record("remove_sandbox", task=sandbox.task.task_id.value, user=sandbox.task.user)
+        return await self.relay.remove(self._cluster, sandbox, request)
 
     async def task_details(
         self, request: agent_pb2.ReadLogRequest, caller: Caller
     ) -> tuple[pb.Task, history_pb2.TaskDetails]:
         """Return a task whose sandbox the caller may read, with its command and usage."""
-        sandbox = await self._authorize_sandbox(request, caller)
-        return sandbox.task, await self._relay.details(self._cluster, sandbox)
+        sandbox = await self.authorize(request, caller)
+        return sandbox.task, await self.relay.details(self._cluster, sandbox)
 
-    async def _authorize_sandbox(
-        self, request: agent_pb2.ReadLogRequest, caller: Caller
-    ) -> Sandbox:
+    async def authorize(self, request: agent_pb2.ReadLogRequest, caller: Caller) -> Sandbox:
         """Find the request's task, and restrict the request to what the caller may read."""
         try:
             sandbox = self._recent_sandbox(request, caller)

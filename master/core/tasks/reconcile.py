@@ -151,8 +151,8 @@ def _send_known(
         if is_terminal(state) and latest.HasField("exit_status"):
             # This answer can overtake the agent's own update after a failover.
             status.exit_status.CopyFrom(latest.exit_status)
-        if latest.outputs_warning:
-            status.outputs_warning = latest.outputs_warning
+        if latest.HasField("results"):
+            status.results.CopyFrom(latest.results)
         if latest.HasField("total_usage"):
             status.total_usage.CopyFrom(latest.total_usage)
         if latest.wait_reason and latest.state == state:

@@ -118,6 +118,9 @@ def _check_optional_fields(task: pb.TaskInfo, resources: Resources) -> None:
     _check_scheduling_facts(task)
     if task.outputs:
         output_paths.parse("outputs", task.outputs)
+    if len(task.outputs_from) > output_paths.MAX_SOURCES:
+        reason = f"must have at most {output_paths.MAX_SOURCES} entries"
+        raise InvalidValue("outputs_from", len(task.outputs_from), reason)
     if task.venv and has_image(task.container):
         raise InvalidValue("venv", True, "cannot be combined with an image")
     if task.setup or task.sidecars:

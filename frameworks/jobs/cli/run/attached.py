@@ -81,6 +81,8 @@ def follow(
         raise
     if code and not has_given_up and submitted.files.hint and not options["quiet"]:
         say(submitted.files.hint)
+    if tracker.result and tracker.result.get("has_undeclared") and not options["quiet"]:
+        say(tracker.result["results"])
     if "outputs" in job:
         from frameworks.jobs.cli.run.outputs import copy_back
 

@@ -67,6 +67,7 @@ _FLAGS: Final = {field: flag for _, flag, field in (*_PLAIN, *_DURATIONS)} | {
     "secret_env": "--secret-env",
     "secret_files": "--secret-file",
     "cancel_after": "--timeout",
+    "outputs_from": "--from",
     "attach.lease": "--failover-timeout",
     "notify.on": "--notify-on",
     "notify.via": "--notify-via",
@@ -75,6 +76,7 @@ _FLAGS: Final = {field: flag for _, flag, field in (*_PLAIN, *_DURATIONS)} | {
     "health.failures": "--health-failures",
     **{f"gang.{key}": f"--{key.replace('_', '-')}" for key in ("per_agent", "same", "prefer_same")},
 }
+_FILE_OPTIONS: Final = ("uploads", "project", "outputs", "outputs_from")
 _TOGETHER: Final = ("together", "torch", "per_agent", "until_leader_exits")
 _HEALTH_DEFAULTS_S: Final = {"delay": 15.0, "interval": 10.0, "timeout": 20.0, "grace": 10.0}
 _SANDBOX_IN_IMAGE: Final = PurePosixPath("/mnt/mesos/sandbox")
@@ -210,7 +212,7 @@ def _container(options: Options) -> Json:
 def _workdir(options: Options) -> str:
     """Return the directory in the image: --chdir, or else the sandbox if files go in or out."""
     directory = options["chdir"]
-    if directory is None and not any(options[key] for key in ("uploads", "project", "outputs")):
+    if directory is None and not any(options[key] for key in _FILE_OPTIONS):
         return ""
     return str(_SANDBOX_IN_IMAGE / as_path("--chdir", "." if directory is None else directory))
 

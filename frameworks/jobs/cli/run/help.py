@@ -23,7 +23,7 @@ EVERYDAY: Final = {
     "--retry N": "Run a failed instance again, up to N times.",
     "--project": "Send this project, and install its packages.",
     "--upload PATH": "Copy a local file or folder into the sandbox.",
-    "--output PATH": "Keep a file or folder, and copy it back.",
+    "--output PATH": "Pass a file or folder on to retries, and copy it back.",
     "-e, --env NAME=VALUE": "Set an environment variable.",
     "--image IMAGE": "Run in a container image.",
     "--help-all": "Show all options, and the exit codes.",
@@ -32,7 +32,7 @@ EVERYDAY: Final = {
 SECTIONS: Final = {
     "Task": "--name --instances --role --user --shell --chdir --env --pipe",
     "Resources": "--cpus --mem --disk --gpus --resource --ports --rlimit",
-    "Files and secrets": "--project --upload --upload-exclude --uri --output --secret-env "
+    "Files and secrets": "--project --upload --upload-exclude --uri --output --from --secret-env "
     "--secret-file",
     "This terminal": "--detach --interactive --tty --prefix --failover-timeout --quiet",
     "Queue": "--after --hold --start-at --front --priority --preemptible --pausable",

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import click
 
-from mesos_py.cli.after_option import after_option
+from mesos_py.cli.after_option import after_option, from_option
 from mesos_py.cli.bare_numbers import note_size
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.notify_options import notify_options
@@ -114,8 +114,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         "outputs",
         multiple=True,
         metavar="PATH",
-        help="A file, folder or pattern that the command writes. It is kept for 30 days for "
-        "`mesos-py cp`, and without --detach is copied back at the end. Repeatable.",
+        help="A file, folder or pattern that the command writes. The next attempt starts with "
+        "it, on any agent, and without --detach it is copied back at the end. Repeatable.",
     ),
     upload_options,
     click.option(
@@ -291,6 +291,7 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         help="Send SIGUSR1, or SIGNAL, this long before the --time-limit, as in 5m or USR2@5m.",
     ),
     after_option(),
+    from_option(),
     queue_options(),
     notify_options,
     click.option(

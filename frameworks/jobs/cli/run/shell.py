@@ -27,7 +27,7 @@ _SECTIONS: Final = {
     "Resources": "--cpus --mem --disk --gpus --resource --rlimit",
     "Scheduling": "--role --priority --host",
     "Notifications": "--notify --notify-on --notify-via",
-    "Files and secrets": "--project --upload --upload-exclude --uri --output --secret-env "
+    "Files and secrets": "--project --upload --upload-exclude --uri --output --from --secret-env "
     "--secret-file",
     "Container and network": "--image --pull --registry-config --volume --network --own-network",
 }
@@ -39,7 +39,7 @@ _CHANGES: Final[dict[str, dict[str, str]]] = {
         "help": "End the shell after this time.  [default: 8h, or the role's if less]"
     },
     "chdir": {"help": "Directory on the agent.  [default: the current one, or else your home]"},
-    "outputs": {"help": "A file, folder or pattern to keep for 30 days. Repeatable."},
+    "outputs": {"help": "A file, folder or pattern for `cp` and --from to take. Repeatable."},
     "kill_grace_s": {"help": "Time that programs get to exit at the time limit.  [default: 10s]"},
     "image": {"help": "OCI or Docker image to run the shell in, on runc."},
     "registry_config": {
@@ -121,7 +121,9 @@ def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
         directory = as_path("--chdir", f"./{rest}" if top == "~" else given["chdir"])
         # A missing directory ends a new shell, but not a later `exec`, which has another $0.
         change = "cd; " * (top == "~") + 'cd -- "$1" || [ "$0" = sh ] || exit 126'
-    has_files = any(options[key] for key in ("project", "uploads", "uris", "outputs"))
+    has_files = any(
+        options[key] for key in ("project", "uploads", "uris", "outputs", "outputs_from")
+    )
     if given["chdir"] is None and not has_files:
         # An image's WORKDIR is a better default than the empty home directory in the image.
         change += "" if given["image"] else " || cd 2>/dev/null"

@@ -107,6 +107,12 @@ def submit(
 
         request["after"] = [asdict(each) for each in targets.dependencies(client, options["after"])]
 
+    if options["outputs_from"] is not None:
+        from frameworks.jobs.cli.submissions import targets
+
+        parent = targets.source(client, options["outputs_from"])
+        request["outputs_from"] = {"number": parent.number, "index": parent.index}
+
     def post(*, dry_run: bool) -> Json:
         limit = {} if options["timeout_s"] is None else {"cancel_after": deadline.left_s()}
         with _naming_options():
@@ -140,7 +146,7 @@ def submit(
             if client.has_connected:
                 say("the run may have been stored; check with `mesos-py job submissions`", program)
             raise
-    is_free = not any(options[key] for key in ("after", "hold", "start_at"))
+    is_free = not any(options[key] for key in ("after", "outputs_from", "hold", "start_at"))
     must_wait = is_free and plan.get("unplaced", 0) >= job["instances"]
     wait = _without_room(plan, options["time_limit_s"]) if must_wait else ""
     found = (_warnings(each, is_attached="attach" in request) for each in (reply, plan))

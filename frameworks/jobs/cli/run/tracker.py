@@ -75,6 +75,7 @@ class Tracker:
         self.queued_state: str = RunState.WAITING
         self.last: dict[int, Task] = {}
         self.result: Json | None = None
+        self._warning = ""
         self.has_gaps = self.has_success = False
         # The time before which waiting needs no explanation.
         self.busy_until_s = 0.0
@@ -134,6 +135,9 @@ class Tracker:
             # A launch that the master rejected disappears without an ending.
             for task_id in before.keys() - self._live.keys():
                 before[task_id].is_live = False
+        if (warning := reply.get("warning", "")) != self._warning:
+            self._warning = warning
+            actions.append(Say(f"warning: {warning}", important=True))
         if "result" in reply:
             actions += self._on_result(reply["result"])
         return actions
@@ -197,8 +201,6 @@ class Tracker:
             yield GiveUp(task)
 
         yield from self._warn(task, row, now_s)
-        if row["outputs_warning"]:
-            yield Say(f"warning: {task.title}: {row['outputs_warning']}", important=True)
         if row["state"] == "FINISHED":
             self.has_success = True
         else:

@@ -15,7 +15,7 @@ from frameworks.jobs.cli.submissions import results, tables, targets
 from frameworks.jobs.cli.submissions.targets import Target
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
-from mesos_py.cli.after_option import after_option
+from mesos_py.cli.after_option import after_option, from_option
 from mesos_py.cli.notify_options import NOTIFY_OPTIONS, notify_field, notify_options
 from mesos_py.cli.options import DURATION
 from mesos_py.cli.queue_options import queue_options
@@ -36,12 +36,13 @@ _index_option: Final = click.option(
 @click.command(
     cls=SectionedCommand,
     sections={
-        "Queue": "--after --hold --start-at --front",
+        "Queue": "--after --from --hold --start-at --front",
         "Notifications": "--notify --notify-on --notify-via",
     },
 )
 @click.argument("file", type=click.Path(readable=False, allow_dash=True))
 @after_option()
+@from_option()
 @queue_options()
 @notify_options
 @click.option(
@@ -68,6 +69,8 @@ def submit(
     client = session.client
     controls["notify"] = notify_field({key: controls.pop(key) for key in NOTIFY_OPTIONS})
     parents = targets.dependencies(client, after)
+    if controls["outputs_from"] is not None:
+        controls["outputs_from"] = targets.source(client, controls["outputs_from"])
     request_id = secrets.token_hex(8) if request_id is None else request_id
     try:
         receipt = client.submit(file, after=parents, request_id=request_id, **controls)
@@ -173,7 +176,8 @@ def cancel(
 @click.option(
     "--unreachable",
     is_flag=True,
-    help="Only the tasks on unreachable agents, which may still be running there.",
+    help="Stop waiting for unreachable agents, which may still run the tasks, and have their "
+    "outputs.",
 )
 @wait_options("the submissions end, and exit with their result")
 @with_session

@@ -77,6 +77,8 @@ def _follow(client: JobClient, target: Target, until_s: float) -> str:
             display.say(f"warning: {(warning := each.warning)}")
         if index is not None and state in ENDED:
             break
+    if each.results:
+        display.say(f"{number}: {each.results}")
     if state == RunState.FAILED:
         display.say(f"see `mesos-py job submissions {title}` and `mesos-py job logs {title}`")
     return state

@@ -99,6 +99,7 @@ def _attach(
         return current.message if current.state == "running" else ""
 
     name = f"{number}_{record.index}" if record.index else str(number)
+    results = ""
     if record.task_id is not None:
         try:
             with open_master(master, _TIMEOUT_S) as operator:
@@ -115,8 +116,11 @@ def _attach(
             for found in client.watch([number], records=True, timeout_s=_TIMEOUT_S):
                 record = found.records[record.index]
                 if record.end_time is not None or record.task_id != task_id:
+                    results = found.results
                     break
     _say(f"shell {name} {_ending(record)}")
+    if results:
+        _say(f"shell {name} {results}")
     if record.cause == "timeout":
         return Exit.TIMED_OUT
     if record.cause in ("lost", "preempted"):

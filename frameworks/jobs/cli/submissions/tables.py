@@ -115,3 +115,5 @@ def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
         for each in submissions:
             if each.warning:
                 display.say(f"warning: {each.warning}")
+            if each.results and each.records:
+                display.say(f"{each.number}: {each.results}")

@@ -157,3 +157,14 @@ def dependencies(client: JobClient, values: Iterable[str]) -> list[Dependency]:
             raise InvalidValue("--after", value, f"names the submissions {numbers}; choose one")
         found += (Dependency(each.submission.number, outcome, each.only) for each in parents)
     return found
+
+
+def source(client: JobClient, text: str) -> Dependency:
+    """Convert the value of --from."""
+    from frameworks.jobs.client import Dependency
+
+    try:
+        found = find(client, text, "--from")
+    except NotFound as error:
+        raise InvalidValue("--from", text, f"names no submission: {error.reason}") from None
+    return Dependency(found.submission.number, index=found.only)

@@ -15,6 +15,7 @@ from frameworks.jobs.core.api import (
     proposals,
     queue,
     resolving,
+    results,
     starting,
     submissions,
     tasks,
@@ -33,6 +34,7 @@ from frameworks.jobs.core.state.records import Job, Version, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
+from mesos_py.model.results import REMOVED_PATH
 from mesos_py.model.run_tasks import TASKS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.actions import Action
@@ -92,6 +94,8 @@ def handle(
         return _FOR_MASTER[path](s)
     if (method, path) == ("POST", "/volumes:forget"):
         return volumes.forget(s, caller, body_of(body, "id", "role"))
+    if (method, path) == ("POST", REMOVED_PATH):
+        return results.on_removed(s, caller, body_of(body, "host", "tasks"))
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]

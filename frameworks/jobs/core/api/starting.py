@@ -8,7 +8,15 @@ from typing import Any, Final
 
 from frameworks.jobs.core.api import access, changes
 from frameworks.jobs.core.api.changes import Outcome
-from frameworks.jobs.core.control import dependencies, dependents, nights, outages, parents, runs
+from frameworks.jobs.core.control import (
+    dependencies,
+    dependents,
+    nights,
+    outages,
+    parents,
+    runs,
+    trails,
+)
 from frameworks.jobs.core.control.nights import time_text
 from frameworks.jobs.core.placement import repeats
 from frameworks.jobs.core.spec.job import BATCH
@@ -76,7 +84,8 @@ def requeue_unreachable(s: State, caller: Caller, job: Job, body: Mapping[str, A
         s.log(job, changes.by("unreachable tasks given up", caller))
         outages.requeue(s, job, lost)
     run = max((each.run for each in lost), default=None)
-    return Outcome(bool(lost), run, details={"count": len(lost)})
+    count = len(lost) + trails.stop_waiting(s, job)
+    return Outcome(bool(count), run, details={"count": count})
 
 
 def _rerun_failed(s: State, caller: Caller, job: Job) -> Outcome:

@@ -11,6 +11,7 @@ from frameworks.jobs.core.control import attempts, dependencies, triggers
 from frameworks.jobs.core.placement import adoption, repeats
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
+from frameworks.jobs.core.state.results import describe_files
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.submissions import progress
 from frameworks.jobs.core.submissions.progress import JobProgress
@@ -61,7 +62,13 @@ def summary(s: State, job: Job) -> Json:
         "failures": job.totals.get("failures", 0),
         **{f"{each}_runs": job.totals.get(each, 0) for each in ("failed", "missed", "skipped")},
         **({"warning": text} if (text := _warning(s, job)) else {}),
+        **({"results": left} if (left := _results(job)) else {}),
     }
+
+
+def _results(job: Job) -> str:
+    submission = job.submission
+    return describe_files(submission) if submission and submission.end_s is not None else ""
 
 
 def _warning(s: State, job: Job) -> str:

@@ -160,6 +160,9 @@ def give_up(s: State, job: Job, attempt: Attempt) -> None:
         s.set_stale(framework, next(iter(framework.stale)), None)
     attempt.message = f"{agent_name(attempt.host)} is unreachable"
     remove(s, job, attempt)
+    if attempt.ran:
+        # The next attempt still gets the outputs if the agent is back by then.
+        s.extend_trail(job, attempt, is_awaited=False)
     record_end(s, job, attempt, "lost", None)
 
 

@@ -41,6 +41,9 @@ def reconcile(
         runs.settle(s, job)
         triggers.fire(s, job)
         runs.reconcile(s, job)
+        if job.trails:
+            s.journal.seal()
+            s.prune_trails(job)
     else:
         services.reconcile(s, job, has_room, find_blocker)
         health.restart_unhealthy(s, job)
@@ -102,7 +105,7 @@ def _has_expired(s: State, job: Job) -> bool:
 def _delete(s: State, job: Job) -> None:
     naming.release(s, job)
     *older, current = job.versions.values()
-    history: list[Part] = [*job.runs.values(), *older]
+    history: list[Part] = [*job.trails.values(), *job.runs.values(), *older]
     for each in history:
         s.erase(job, each)
         s.journal.seal()

@@ -42,6 +42,13 @@ def compose(
     if run is not None:
         label = shortened(run.submission.name, 60) if run.submission else f"run {run.number}"
         subject += f" ({label})"
+    return message(subject, name, owner, what, details, wall_s)
+
+
+def message(
+    subject: str, name: str, owner: str, what: str, details: Iterable[str], wall_s: float
+) -> tuple[str, str]:
+    """Like `compose`, for work that the title calls `subject` and commands call `name`."""
     footer = f"Owner: {owner}", f"Time: {moment(wall_s)}", f"Details: mesos-py job status {name}"
     return plain(f"Job {subject} {what}"), "\n".join(map(plain, (*details, *footer)))
 

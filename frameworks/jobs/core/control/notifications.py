@@ -12,9 +12,11 @@ from typing import Final
 from frameworks.jobs.core.control import attempts, outages
 from frameworks.jobs.core.control import notification_texts as texts
 from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.spec.notify import SILENT, Notify
 from frameworks.jobs.core.state.outbox import Notification
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Version
-from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.state import MAX_MESSAGE, State
+from frameworks.jobs.core.state.submission import Submission
 from mesos_py.base.human_units import format_duration
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.model.drains import is_deadline
@@ -31,13 +33,19 @@ _PREEMPTION_S: Final = 3600.0
 _DRAIN_NOTICE_S: Final = 10.0
 # Tasks that are lost within this time after a report belong to the same outage.
 _OUTAGE_S: Final = 3600.0
-_MAX_REASON_CHARS: Final = 300
+# How often to repeat that a run waits for its outputs.
+_AWAITED_OUTPUTS_S: Final = 86400.0
 _ENDINGS: Final = {"succeeded": "has succeeded", "failed": "has failed"}
 
 
 def route(s: State, version: Version) -> tuple[str, str]:
     """Return the channel's name and the mail address for a job. Raises InvalidValue."""
-    notify, owner = version.spec.notify, account_of(version.owner) or version.owner or version.user
+    return _route(
+        s, version.spec.notify, account_of(version.owner) or version.owner or version.user
+    )
+
+
+def _route(s: State, notify: Notify, owner: str) -> tuple[str, str]:
     channel, address = channels.route(s.outbox.channels, notify.via, notify.to, owner)
     return channel.name, address
 
@@ -110,19 +118,43 @@ def on_idle(s: State, job: Job, attempt: Attempt, idle: IdleGpus) -> None:
         _warn(s, job, attempt, what, idle.message + advice * (event == "reclaim"))
 
 
-def on_outputs_at_risk(s: State, job: Job, attempt: Attempt, reason: str) -> None:
-    """Store and report a run's first warning about its outputs, even without `notify`."""
-    if not reason or (run := job.runs.get(attempt.run)) is None or run.outputs_warning:
-        return
-    advice = f"Fetch them with: mesos-py cp {texts.handle(job, run)} DEST"
-    run.outputs_warning = f"on {attempt.host}, {shortened(reason, _MAX_REASON_CHARS)}. {advice}"
+def on_lost_outputs(s: State, job: Job, run: Run, text: str, *, is_new: bool = False) -> None:
+    """Store a warning about a run's outputs, and report the first one, even without `notify`."""
+    text = shortened(text, MAX_MESSAGE)
+    if (is_new or not run.outputs_warning) and s.outbox.channels:
+        _post(s, job, run, "has lost outputs", [f"Reason: {text}"], is_warning=True)
+    run.outputs_warning = text
     s.save(job, run)
     if run.submission is not None:
-        run.submission.outputs_warning = run.outputs_warning
+        run.submission.outputs_warning = text
         s.ledger.save(run.submission)
-    if s.outbox.channels:
-        details = [f"Reason: {reason}", f"Host: {attempt.host}", advice]
-        _post(s, job, run, "may lose its outputs early", details)
+
+
+def on_awaited_outputs(s: State, job: Job, run: Run, reason: str) -> None:
+    """Report a wait for an agent with outputs, even without `notify`, because it has no end."""
+    last_s = (run.notified or {}).get("outputs", [-math.inf])[0]
+    if s.outbox.channels and s.now.wall_s >= last_s + _AWAITED_OUTPUTS_S:
+        run.notified = (run.notified or {}) | {"outputs": [s.now.wall_s, 0.0]}
+        s.save(job, run)
+        _post(s, job, run, "waits for an unreachable agent", [f"It {reason}"], is_warning=True)
+
+
+def on_removed_results(s: State, submission: Submission, text: str) -> None:
+    """Report that a full disk has cost a submission its results, even if its job is deleted."""
+    if not s.outbox.channels:
+        return
+    owner, job = submission.owner or submission.user, s.ledger.job_of(submission)
+    subject = f"{submission.number} ({shortened(submission.name, 60)})"
+    title, body = texts.message(
+        subject,
+        str(submission.number),
+        owner,
+        "has lost results",
+        [f"Reason: {text}"],
+        s.now.wall_s,
+    )
+    new = Notification(submission.job, submission.job_id, owner, title, body)
+    _send(s, new, job.spec.notify if job else SILENT, submission.owner, is_warning=True)
 
 
 def watch_time_limits(s: State, job: Job) -> None:
@@ -211,8 +243,14 @@ def _post(
     owner = job.current.owner or job.current.user
     title, body = texts.compose(job, run, owner, what, details, s.now.wall_s)
     new = Notification(job.name, job.id, owner, title, body)
+    _send(s, new, job.spec.notify, job.current.owner, is_warning=is_warning)
+
+
+def _send(
+    s: State, new: Notification, notify: Notify, principal: str | None, *, is_warning: bool
+) -> None:
     try:
-        new.channel, new.address = route(s, job.current)
+        new.channel, new.address = _route(s, notify, account_of(principal) or new.owner)
         problem = s.outbox.add(new, s.now_s, is_warning=is_warning)
     except InvalidValue as error:
         problem = error.message

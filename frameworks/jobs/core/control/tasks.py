@@ -77,6 +77,7 @@ def template_of(version: Version, job_name: str = "") -> TaskInfo:
         task.files.add_to(info)
     info.venv = task.has_venv
     info.outputs.extend(task.outputs)
+    info.keep_results = spec.type == BATCH
     if task.starts_in_sandbox:
         start_in_sandbox(info)
     if has_image(task.container):

@@ -20,7 +20,7 @@ import math
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks
+from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks, trails
 from frameworks.jobs.core.placement import demand, gangs, homes, members, volumes
 from frameworks.jobs.core.placement.placer import Claim, Placer
 from frameworks.jobs.core.spec.job import BATCH
@@ -191,6 +191,7 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_
         info = transaction.message.claims.add(task=template, operations=claim.operations).task
         tasks.fill_in(info, want.version, want.run, attempt, claim.resources)
         members.introduce(info, job, attempt)
+        trails.add_sources(s, job, attempt, info)
         task_ids.append(task_id)
         claimed[agent.id] = claimed.get(agent.id, EMPTY) + claim.taken
     if task_ids:
@@ -246,7 +247,8 @@ def _commit_gang(
     transaction = link.commits.begin(room.view, job.name)
     transaction.message.gang = True
     infos = _gang_tasks(tasks.template_for(job, want), version, run, launched, plan)
-    for info, (_, claim) in zip(infos, plan.members, strict=True):
+    for attempt, info, (_, claim) in zip(launched, infos, plan.members, strict=True):
+        trails.add_sources(s, job, attempt, info)
         transaction.message.claims.add(task=info, operations=claim.operations)
     if (size := transaction.message.ByteSize()) > MAX_GANG_BYTES:
         reason = f"the gang's tasks have {size} bytes, but at most {MAX_GANG_BYTES} are allowed"
@@ -271,6 +273,8 @@ def _commit_gang(
         s.save(job, run)
         if run.submission is not None:
             run.submission.hosts = [each.host for each in launched]
+            leader = launched[0]
+            run.submission.leader = [leader.task_id.removeprefix(job.task_prefix), leader.agent_id]
             s.ledger.save(run.submission)
     link.commits.add(transaction, [each.task_id for each in launched], claimed)
     link.session.commit(transaction.message)

@@ -59,6 +59,7 @@ class Ledger:
     Attributes:
         changes: A number that grows whenever a submission changes, even if only in memory.
         unfinished: The numbers of the submissions that have not ended.
+        untold: The numbers of the submissions that have `is_loss_untold`.
         active: The storage used by each active submission and by each shared file.
         history: The storage used by each ended submission.
         waiters: Maps (submission number, index) to the jobs that wait for that index to end. The
@@ -78,6 +79,7 @@ class Ledger:
         self.waiters: dict[tuple[int, int | None], dict[Job, None]] = {}
         self._numbers = list(self.all)
         self._requests = {(e.owner, e.request_id): e for e in self.all.values() if e.request_id}
+        self.untold = {each.number for each in self.all.values() if each.is_loss_untold}
         self.changes = 0
         for each in sorted(self.all.values(), key=lambda each: each.end_s or 0):
             if (job := self.job_of(each)) is not None:
@@ -183,6 +185,7 @@ class Ledger:
         for key in _keys_of(submission):
             self._journal.write(key, None)
         del self.all[submission.number]
+        self.untold.discard(submission.number)
         del self._numbers[bisect.bisect_left(self._numbers, submission.number)]
         self._requests.pop((submission.owner, submission.request_id), None)
         self.history.discard(submission.number)

@@ -362,6 +362,21 @@ class Retry:
 
 
 @dataclass(eq=False, slots=True)
+class Trail:
+    """Where the declared outputs of an index are, for its next attempt."""
+
+    run: int
+    index: int
+    # The task ID, framework ID, agent ID and host of the latest attempt that ran, followed by those
+    # of older attempts on other agents.
+    sources: list[list[str]]
+    # Whether the index waits for the newest outputs while their agent is away.
+    is_awaited: bool = True
+    # Whether the outputs of `--from` are lost, and the index continues with its own.
+    skips_parent: bool = False
+
+
+@dataclass(eq=False, slots=True)
 class Run:
     """A run of a batch job.
 
@@ -412,7 +427,7 @@ class Run:
     # For a submitted gang: the `Result.usage` of the members that have ended since its last start.
     usage: Sequence[float] = ()
     gpu_usage: Sequence[float] = ()
-    # Why an agent may remove the outputs of some tasks early.
+    # Which outputs or results of the run were lost, and why.
     outputs_warning: str = ""
     # For each event, when the owner was last notified, and of which time limit.
     notified: dict[str, list[float]] | None = None
@@ -430,6 +445,8 @@ class Run:
     # hold while it waits for a parent job or an earlier run, for example.
     progress_s: float = field(default=-math.inf, init=False)
     held: bool = field(default=False, init=False)
+    # Since when an index has waited for an absent agent that has its outputs.
+    awaiting_s: float = field(default=math.inf, init=False)
     # If this run replaced a stuck run, the Unix time at which the stuck run was queued.
     queued_s: float | None = field(default=None, init=False)
 
@@ -605,6 +622,8 @@ class Job:
     runs: dict[int, Run] = field(default_factory=dict, init=False)
     attempts: dict[str, Attempt] = field(default_factory=dict, init=False)
     retries: dict[tuple[int, int, int], Retry] = field(default_factory=dict, init=False)
+    # By run and index.
+    trails: dict[tuple[int, int], Trail] = field(default_factory=dict, init=False)
     # The lost attempts that the job takes back if they return unreplaced, and since when the job
     # has waited for their statuses because an agent has returned.
     abandoned: dict[str, Attempt] = field(default_factory=dict, init=False)

@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from frameworks.jobs.core.state.records import Attempt, Job, Run
 from frameworks.jobs.core.state.state import State
-from frameworks.jobs.core.state.submission import Ending, Result
+from frameworks.jobs.core.state.submission import Ending, Result, Submission
 from mesos_py.base.consumption import utilization
+from mesos_py.base.human_units import format_size
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.config.types import duration_text
+from mesos_py.errors import shortened
 from mesos_py.model import task_states
 from mesos_py.scheduler import outcomes
 from mesos_py.scheduler.gang_verdict import Verdict
 from mesos_py.v1.types_pb2 import TaskStatus
+
+_MAX_NAME: Final = 60
+_MAX_NAMES: Final = 5
 
 
 def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
@@ -43,8 +49,7 @@ def record(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
 def _ending_of(s: State, job: Job, run: Run, attempt: Attempt, status: TaskStatus) -> Ending:
     task = attempt.task_id.removeprefix(job.task_prefix)
     ending = Ending(task, attempt.index, attempt.agent_id, attempt.host)
-    ending.launch, ending.outputs_warning = run.restarts, status.outputs_warning
-    ending.warning = attempt.warning
+    ending.launch, ending.warning = run.restarts, attempt.warning
     if status.state != task_states.TASK_FINISHED:
         ending.state = task_states.short_name(status.state)
         ending.ran = attempt.ran or status.HasField("exit_status")
@@ -107,6 +112,34 @@ def record_usage(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         s.ledger.save(run.submission, index)
 
 
+def record_files(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    """Store what a submission's task has left in its sandbox."""
+    run, left = job.runs.get(attempt.run), status.results
+    if run is None or (submission := run.submission) is None or not left.files:
+        return
+    # One task stands for all, so that a sweep does not store its record after every task.
+    is_news = not submission.left or left.has_undeclared > submission.has_undeclared
+    if run.instances > 1 and not is_news:
+        return
+    names = ", ".join(shortened(each, _MAX_NAME) for each in left.names[:_MAX_NAMES])
+    submission.left = (
+        f"{f'index {attempt.index} ' * (run.instances > 1)}left {'over ' * left.is_partial}"
+        f"{left.files:,} file{'s' * (left.files > 1)} ({format_size(left.bytes)}): "
+        f"{names}{', and more' * left.has_more_names}"
+    )
+    submission.has_undeclared, submission.framework_id = left.has_undeclared, attempt.framework_id
+    submission.has_outputs = bool(job.version_of(attempt).spec.task.outputs)
+    s.ledger.save(submission)
+
+
+def describe_files(submission: Submission) -> str:
+    """Say what a submission has left, and how to fetch it. Empty if it has left nothing."""
+    # Without a path, `cp` takes only the declared outputs, if there are any.
+    path = ":." * (submission.has_outputs and submission.has_undeclared)
+    command = f"mesos-py cp {submission.number}{path} DEST"
+    return submission.left and f"{submission.left}; fetch with `{command}`"
+
+
 def _sum(*usages: Sequence[float]) -> Sequence[float]:
     """Combine usages, each of which is empty or has a peak and two times."""
     if not any(usages):
@@ -160,6 +193,7 @@ def _store(
     task = attempt.task_id.removeprefix(job.task_prefix)
     result = Result(task, attempt.host, attempt.start_s, round(s.now.wall_s, 3), state, cause)
     result.usage, result.gpu_usage = run.usage, run.gpu_usage
+    result.agent_id = attempt.agent_id if status.results.files else ""
     result.restarts = run.restarts if is_gang else run.submission.restarts(index)
     if state != "succeeded":
         result.exit_code = ended.exit_code if ended.HasField("exit_code") else None

@@ -16,7 +16,7 @@ from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.ledger import Ledger
 from frameworks.jobs.core.state.lines import Lines
 from frameworks.jobs.core.state.outbox import Outbox
-from frameworks.jobs.core.state.records import Account, Attempt, Job, Version, short_name
+from frameworks.jobs.core.state.records import Account, Attempt, Job, Trail, Version, short_name
 from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.shared_files import SharedFiles
@@ -38,6 +38,8 @@ SWEEP_S: Final = 10.0
 # requirements (a "shape"), and in a whole framework.
 SHAPE_WIDTH: Final = 16
 FRAMEWORK_WIDTH: Final = 400
+# The number of agents on which an index remembers its outputs.
+_MAX_SOURCES: Final = 3
 
 
 def _turn_after_restart(job: Job) -> tuple[float, ...]:
@@ -68,6 +70,11 @@ def _keeps_uploads(job: Job, version: Version) -> bool:
     # Keep the uploads of an unsuccessful submission that the user is likely to requeue. A requeue
     # is especially useful if some indices succeeded, because a new submission would repeat them.
     return run.state != "succeeded" and (has_files or run.succeeded > 0)
+
+
+def _may_continue(job: Job, run: int) -> bool:
+    """Return whether a run may need its outputs again. A rerun after a success starts afresh."""
+    return run in job.runs and job.runs[run].state != "succeeded"
 
 
 class State:
@@ -191,6 +198,23 @@ class State:
         """Delete `part`, such as a version or run, or the job's own record if `part` is None."""
         self.journal.put(store.key_of(job, part), None)
         self._on_record_change(job, part)
+
+    def extend_trail(self, job: Job, attempt: Attempt, *, is_awaited: bool = True) -> None:
+        """Record that an attempt that ran has its index's latest outputs, if it declares any."""
+        if not (job.version_of(attempt).spec.task.outputs and _may_continue(job, attempt.run)):
+            return
+        key = attempt.run, attempt.index
+        trail = job.trails.setdefault(key, Trail(*key, []))
+        older = [each for each in trail.sources if each[2] != attempt.agent_id]
+        newest = [attempt.task_id, attempt.framework_id, attempt.agent_id, attempt.host]
+        trail.sources, trail.is_awaited = [newest, *older][:_MAX_SOURCES], is_awaited
+        self.save(job, trail)
+
+    def prune_trails(self, job: Job) -> None:
+        """Delete the trails of runs that have succeeded or are gone, in several atomic writes."""
+        for key in [key for key in job.trails if not _may_continue(job, key[0])]:
+            self.erase(job, job.trails.pop(key))
+            self.journal.seal()
 
     def _on_record_change(self, job: Job, part: store.Part | None) -> None:
         job.endpoints = None

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final
 
-from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Update, Version
+from frameworks.jobs.core.state.records import Attempt, Job, Retry, Run, Trail, Update, Version
 from mesos_py.errors import InvalidValue
 
 # See migrate.py.
@@ -32,7 +32,7 @@ _WRITE_BYTES: Final = 256 * 1024
 # Limits the keys per write, because the ZooKeeper store may rewrite a whole bucket for each key.
 _WRITE_KEYS: Final = 32
 
-type Part = Version | Run | Attempt | Retry | Update
+type Part = Version | Run | Attempt | Retry | Trail | Update
 type Write = dict[str, bytes | None]
 
 
@@ -46,6 +46,8 @@ def key_of(job: Job, part: Part | None = None) -> str:
             suffix = f"/attempt/{part.task_id.removeprefix(job.task_prefix)}"
         case Retry():
             suffix = f"/retry/{part.run}.{part.revision}.{part.index}"
+        case Trail():
+            suffix = f"/trail/{part.run}.{part.index}"
         case Run():
             suffix = f"/run/{part.number:012}"
         case Version():
@@ -103,6 +105,8 @@ def _add_part(job: Job, kind: str, values: dict[str, Any]) -> None:
         case "retry":
             retry = Retry(**values)
             job.retries[retry.slot] = retry
+        case "trail":
+            job.trails[values["run"], values["index"]] = Trail(**values)
         case "run":
             job.runs[values["number"]] = Run(**values)
         case "version":

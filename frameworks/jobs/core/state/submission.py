@@ -41,6 +41,8 @@ class Result:
     usage: Sequence[float] = ()
     # The peak memory of a GPU in bytes, and the measured and the busy GPU seconds.
     gpu_usage: Sequence[float] = ()
+    # The agent's ID, if the task has left files there.
+    agent_id: str = ""
 
 
 @dataclass(slots=True)
@@ -69,7 +71,6 @@ class Ending:
     # For a gang, the number of its earlier launches.
     launch: int = 0
     warning: str = ""
-    outputs_warning: str = ""
 
 
 @dataclass(eq=False, slots=True)
@@ -128,6 +129,17 @@ class Submission:
     name_limit_from: int = 0
     # As in `Run`. The outputs outlive the job and its runs.
     outputs_warning: str = ""
+    # Whether the owner's next submission is to mention that results were removed early.
+    is_loss_untold: bool = False
+    # The files that a task has left, whether the job declares outputs, and whether some of the
+    # files are not among them.
+    left: str = ""
+    has_outputs: bool = False
+    has_undeclared: bool = False
+    # The number of the submission whose outputs the tasks start with, and its index or None.
+    outputs_from: Sequence[Any] = ()
+    # For a gang, the `Result.task` and the agent ID of its leader's latest launch.
+    leader: Sequence[str] = ()
     # The Unix time at which the submission is cancelled unless it has ended, or 0.
     cancel_at_s: float = 0.0
     # Whether a client follows the output, whether that client sends the tasks' standard input, and
@@ -137,7 +149,7 @@ class Submission:
     tty: Sequence[int] = ()
     # How long the submission outlasts a silent client, or None for no limit.
     lease_s: float | None = None
-    # For an attached submission, the framework of its latest task.
+    # For a submission that is attached or has left files, the framework of its latest task.
     framework_id: str = ""
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The latest endings of an attached submission's tasks, by consecutive serial numbers.

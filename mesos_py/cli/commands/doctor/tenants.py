@@ -40,10 +40,6 @@ _AGENT: Final = _DAEMON | {
         "disk quotas are not enforced: one task can fill the disk",
         "Set the agent's --enforce-container-disk-quota, with disk in --isolation.",
     ),
-    "default_disk_quota_bytes": (
-        "no default disk quota for tasks that request no disk",
-        "Set the agent's --container-disk-default-quota.",
-    ),
 }
 
 

@@ -33,7 +33,6 @@ DEFAULTS: Final = {
     "isolation": f"{task_limits.ISOLATOR},rlimits,disk,threads",
     "cgroups-pids-limit": task_limits.MIN_PIDS,
     "enforce-container-disk-quota": True,
-    "container-disk-default-quota": "10GB",
 }
 _MANAGED: Final = ("master", "renew-from", "port-file", "recover")
 _RETRY_S: Final = 2.0

@@ -17,6 +17,7 @@ from frameworks.jobs.core.api.submissions import queries
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.spec import JobSpec
+from frameworks.jobs.core.state import results
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Ending, Submission
@@ -76,6 +77,8 @@ def changes(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
         "ended": [_ended(submission.endings[serial]) for serial in range(start, end)],
         "next": end,
     }
+    if submission.outputs_warning:
+        reply["warning"] = submission.outputs_warning
     # An earlier page must not show the live tasks, whose output comes after that of ended ones.
     if end < submission.next_ending:
         return reply
@@ -87,6 +90,8 @@ def changes(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
             "exit_code": exit_codes.of_submission(submission),
             "state": submission.state,
             "message": submission.message,
+            "results": results.describe_files(submission),
+            "has_undeclared": submission.has_undeclared,
         }
     elif job is not None and "explain" in query:
         reply |= _explanation(s, job)

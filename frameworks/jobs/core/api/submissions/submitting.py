@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.api import access, changes, definitions, dry_run, proposals
+from frameworks.jobs.core.api import access, changes, definitions, dry_run, proposals, results
 from frameworks.jobs.core.api.inputs import body_of
 from frameworks.jobs.core.api.submissions import following, queries
 from frameworks.jobs.core.api.views import Json
@@ -23,7 +23,8 @@ from frameworks.jobs.core.state import naming, shared_files, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
-from frameworks.jobs.core.submissions import conditions, endings, holds
+from frameworks.jobs.core.submissions import conditions, endings, holds, sources
+from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from frameworks.jobs.protocol import FieldWarning, field_of
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
@@ -43,7 +44,7 @@ _MAX_STEM: Final = 40
 _KEYS: Final = (
     *("job", "secrets", "defaults", "files_user", "dry_run"),
     *("job_name", "after", "details", "credential", "hold", "start_at", "front"),
-    *("nice", "name_limit", "name_limit_from", "cancel_after", "attach"),
+    *("nice", "name_limit", "name_limit_from", "cancel_after", "attach", "outputs_from"),
 )
 
 
@@ -76,6 +77,8 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     if "cancel_after" in body:
         limit_s = job_fields.duration("cancel_after", body["cancel_after"])
         submission.cancel_at_s = round(s.now.wall_s + limit_s, 3)
+    if "outputs_from" in body:
+        _take_outputs(s, caller, submission, body["outputs_from"])
     if "attach" in body:
         following.attach(s, submission, version.spec, body["attach"])
     warnings += intake.doubts(document, spec) + proposals.advice(scheduler, version)
@@ -91,7 +94,29 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     s.ledger.add(submission, job)
     endings.activate(s, submission)
     changes.finish(s, caller, job, "apply", outcome)
-    return {"number": submission.number, "job": job.name} | _warning_keys(outcome.warnings)
+    news = results.take_news(s, submission.payer)
+    return {"number": submission.number, "job": job.name} | _warning_keys(
+        [*outcome.warnings, *news]
+    )
+
+
+def _take_outputs(s: State, caller: Caller, submission: Submission, value: object) -> None:
+    """Validate `outputs_from`, and make the submission wait for outputs that are not final yet."""
+    where = "outputs_from"
+    number, index, _ = _dependency(
+        s, caller, where, fields.table(where, value, ("number", "index"))
+    )
+    parent = s.ledger.all[number]
+    caller.require(Action.ACCESS_SANDBOXES, parent.user)
+    if index is None and parent.count not in (1, submission.count):
+        choice = f"name one, as in {number}_0, or run as many instances"
+        raise InvalidValue(where, number, f"has {parent.count} indices; {choice}")
+    submission.outputs_from = [number, index]
+    if (parent.state if index is None else Progress(s, parent).state_of(index)) in ENDED:
+        if problem := sources.problem(parent, index):
+            raise InvalidValue(where, number, problem)
+    elif not any(each[0] == number and each[1] in (None, index) for each in submission.after):
+        submission.after = [*submission.after, (number, index, "success")]
 
 
 def _warning_keys(warnings: Sequence[str]) -> Json:

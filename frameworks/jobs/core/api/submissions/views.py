@@ -8,7 +8,7 @@ from typing import Final
 from frameworks.jobs.core.api import coarse_states, waits
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
-from frameworks.jobs.core.state.results import usage_view
+from frameworks.jobs.core.state.results import describe_files, usage_view
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
@@ -29,6 +29,7 @@ _LINE_FIELDS: Final = attrgetter(
     "is_held",
     "held_by",
     "nice",
+    "outputs_from",
 )
 
 
@@ -60,6 +61,8 @@ class Viewer:
         job = self._s.ledger.job_of(submission)
         if any(warnings := (submission.outputs_warning, job.undelivered if job else "")):
             view["warning"] = "; ".join(filter(None, warnings))
+        if submission.left and submission.end_s is not None:
+            view["results"] = describe_files(submission)
         if indices is None:
             view["run_counts"], last_known = progress.counts()
             view["counts"] = coarse_states.of_counts(last_known)
@@ -141,6 +144,8 @@ def _header(submission: Submission) -> Json:
         view["held_by"] = submission.held_by
     if submission.nice:
         view["nice"] = submission.nice
+    if submission.outputs_from:
+        view["outputs_from"] = "_".join(str(e) for e in submission.outputs_from if e is not None)
     if submission.details:
         view["details"] = submission.details
     if submission.after:

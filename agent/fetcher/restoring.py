@@ -1,0 +1,84 @@
+"""Write another task's outputs to a sandbox, in the fetcher subprocess."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+
+from agent.fetcher.archives import write_all
+from agent.fetcher.tree import Tree, UnsafeEntry
+from mesos_py.model.sandbox_archive import Kind, Record, malformed
+
+
+class Restorer:
+    """A reader of one sandbox archive, whose files replace those of the same names.
+
+    `progress` receives the bytes written so far. `skipped` receives the path and the reason for
+    each entry that cannot be copied.
+    """
+
+    def __init__(
+        self,
+        records: Iterator[Record],
+        tree: Tree,
+        progress: Callable[[int], None],
+        skipped: Callable[[str, str], None],
+    ) -> None:
+        self._records, self._tree = records, tree
+        self._progress, self._skipped = progress, skipped
+        self._written = 0
+
+    def run(self) -> None:
+        """Write the archive. Raises MesosPyError if it is incomplete, UnsafeEntry or OSError."""
+        self._next(Kind.DIRECTORY)
+        self._contents([])
+
+    def _next(self, *expected: Kind) -> Record:
+        record = next(self._records, None)
+        if record is None or record.kind not in expected:
+            raise malformed("it ends early, or a file changed while it was read")
+        return record
+
+    def _contents(self, above: list[str]) -> None:
+        kinds = Kind.FILE, Kind.DIRECTORY, Kind.LINK, Kind.MISSING, Kind.END
+        while (record := self._next(*kinds)).kind is not Kind.END:
+            parts = [*above, name := os.fsdecode(record.name)]
+            if name in ("", ".", "..") or "/" in name or "\0" in name:
+                raise UnsafeEntry(f"{name!r} is not a file name")
+            # Many empty files are progress too.
+            self._progress(self._written or 1)
+            if record.kind is Kind.FILE:
+                self._file(record, parts)
+            elif record.kind is Kind.DIRECTORY:
+                self._directory(record, parts)
+            elif record.kind is Kind.MISSING:
+                self._skipped("/".join(parts), record.data.decode(errors="replace"))
+            else:
+                try:
+                    self._tree.symlink(parts, os.fsdecode(record.data))
+                except UnsafeEntry:
+                    self._skipped("/".join(parts), "is a link that leads out of the sandbox")
+
+    def _file(self, record: Record, parts: list[str]) -> None:
+        fd = self._tree.file(parts, record.mode & 0o777)
+        try:
+            while (part := self._next(Kind.DATA, Kind.END)).kind is Kind.DATA:
+                write_all(fd, part.data)
+                self._written += len(part.data)
+                self._progress(self._written)
+            _set_time(fd, record)
+        finally:
+            os.close(fd)
+
+    def _directory(self, record: Record, parts: list[str]) -> None:
+        fd = self._tree.directory(parts, record.mode & 0o777)
+        try:
+            self._contents(parts)
+            _set_time(fd, record)
+        finally:
+            os.close(fd)
+
+
+def _set_time(fd: int, record: Record) -> None:
+    # Programs often find their latest checkpoint by its modification time.
+    os.utime(fd, ns=(record.mtime_ns, record.mtime_ns))

@@ -1,0 +1,207 @@
+"""Tell the results in an untrusted sandbox from its inputs, environments and caches.
+
+No link is ever opened.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import glob
+import heapq
+import os
+import posixpath
+import re
+import stat
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager
+from functools import reduce
+from itertools import islice
+from typing import Final, NamedTuple
+
+from agent.core.tasks.images import SANDBOX
+from agent.os_level import sandbox
+from agent.sandboxes.results import Kept
+from mesos_py.model.output_paths import MAX_PATTERNS, Selection
+from mesos_py.model.sandbox_archive import MAX_DEPTH
+from mesos_py.v1.types_pb2 import TaskResults
+
+# A task's results are counted on the event loop, which must not stall.
+MAX_COUNTED: Final = 10_000
+_MAX_NAMES: Final = 5
+_LOG: Final = re.compile(r"std(out|err)(\.[0-9]+)?")
+_CACHE_NAMES: Final = frozenset({"__pycache__", ".cache"})
+# The entries by which a virtual environment, a conda environment and a cache identify themselves.
+_CACHE_MARKERS: Final = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
+
+# Opens a folder by its path in the sandbox. Raises OSError.
+type OpenFolder = Callable[[list[str]], AbstractContextManager[int]]
+
+
+class Role(enum.Enum):
+    """What a file or folder is to its task."""
+
+    LOG = enum.auto()
+    # The task has created or changed it.
+    RESULT = enum.auto()
+    INPUT = enum.auto()
+    # An environment or a cache.
+    CACHE = enum.auto()
+
+
+class Entry(NamedTuple):
+    """A file, link or folder in the open folder `parent`.
+
+    Attributes:
+        declared: The declared patterns that select the entry.
+        is_entered: Whether the entry is a folder, and the walk continues with its contents.
+    """
+
+    parent: int
+    parts: list[str]
+    found: os.stat_result
+    role: Role
+    declared: Sequence[str]
+    is_entered: bool = False
+
+
+class Tree:
+    """The sandbox at `path`, whose record is `kept`. All methods block, and raise OSError."""
+
+    def __init__(self, path: str, kept: Kept, open_folder: OpenFolder) -> None:
+        self._path, self._kept, self._open_folder = path, kept, open_folder
+
+    def walk(self, patterns: Sequence[str], *, only_declared: bool = False) -> Generator[Entry]:
+        """Yield each folder before its contents. A cache is entered only for declared outputs."""
+        with self._open_folder([]) as fd:
+            yield from self._walk(fd, [], Selection(patterns), only_declared, is_in_cache=False)
+
+    def _walk(
+        self, fd: int, above: list[str], selection: Selection, only: bool, *, is_in_cache: bool
+    ) -> Iterator[Entry]:
+        with os.scandir(fd) as listed:
+            for each in listed:
+                parts, below = [*above, each.name], selection.below(each.name)
+                try:
+                    found = each.stat(follow_symlinks=False)
+                except FileNotFoundError:
+                    continue
+                is_folder = stat.S_ISDIR(found.st_mode)
+                may_be_declared = below.includes(is_folder=is_folder)
+                if not above and not is_folder and _LOG.fullmatch(each.name):
+                    yield Entry(fd, parts, found, Role.LOG, below.matched)
+                    continue
+                if only and not may_be_declared:
+                    continue
+                role = Role.INPUT if self._kept.is_input(found) else Role.RESULT
+                if not below.matched and (is_in_cache or (is_folder and _is_cache(fd, each.name))):
+                    role = Role.CACHE
+                entry = Entry(fd, parts, found, role, below.matched)
+                is_wanted = is_folder and (role is not Role.CACHE or may_be_declared)
+                with contextlib.ExitStack() as stack:
+                    inner = None
+                    if is_wanted and len(parts) <= MAX_DEPTH:
+                        with contextlib.suppress(OSError):
+                            inner = stack.enter_context(self._open_folder(parts))
+                    if inner is None:
+                        # A folder that cannot be searched may hold results.
+                        yield entry._replace(role=Role.RESULT) if is_wanted else entry
+                    else:
+                        yield entry._replace(is_entered=True)
+                        is_cache = role is Role.CACHE
+                        yield from self._walk(inner, parts, below, only, is_in_cache=is_cache)
+
+    def patterns(self) -> list[str]:
+        """Return the declared patterns, and the targets of links such as `best.pt -> ck/9.pt`."""
+        found = list(self._kept.patterns)
+        pending = found.copy()
+        while pending:
+            known = len(found)
+            for each in self.walk(pending, only_declared=True):
+                if each.declared and (target := self.target_of(each)):
+                    is_known = reduce(Selection.below, target.split("/"), Selection(found)).matched
+                    if not is_known and len(found) < 2 * MAX_PATTERNS:
+                        found.append(glob.escape(target))
+            pending = found[known:]
+        return found
+
+    def target_of(self, entry: Entry) -> str:
+        """Return the path in the sandbox to which a link leads, or else ""."""
+        if not stat.S_ISLNK(entry.found.st_mode):
+            return ""
+        given = os.readlink(entry.parts[-1], dir_fd=entry.parent)
+        path = posixpath.normpath(posixpath.join(*entry.parts[:-1], given))
+        parts = path.removeprefix(f"{self._path}/").removeprefix(f"{SANDBOX}/").split("/")
+        return "" if parts[0] in ("", ".", "..") or len(parts) > MAX_DEPTH else "/".join(parts)
+
+    def summary(self) -> TaskResults | None:
+        """Describe the files that the task has created or changed, if there are any."""
+        entries = self.walk(self._kept.patterns)
+        with contextlib.closing(entries):
+            files = [
+                each
+                for each in islice(entries, MAX_COUNTED)
+                if each.role is Role.RESULT and stat.S_ISREG(each.found.st_mode)
+            ]
+            is_partial = next(entries, None) is not None
+        if not files:
+            return None
+        names = heapq.nsmallest(_MAX_NAMES + 1, {each.parts[0] for each in files})
+        return TaskResults(
+            files=len(files),
+            bytes=sum(each.found.st_size for each in files),
+            names=[os.fsencode(each).decode(errors="replace") for each in names[:_MAX_NAMES]],
+            has_more_names=len(names) > _MAX_NAMES,
+            is_partial=is_partial,
+            has_undeclared=not all(each.declared for each in files),
+        )
+
+    def trim(self, remove: Callable[[int, str], None]) -> float:
+        """Remove all but the results, the declared outputs and the logs.
+
+        `remove` is called with the parent and the name. Returns when a result was last written.
+        """
+        if self._kept.is_fetching:
+            self.strip(remove)
+            return 0.0
+        newest_wall_s, folders = 0.0, []
+        for each in self.walk(self.patterns()):
+            if each.role in (Role.RESULT, Role.LOG) or each.declared:
+                newest_wall_s = max(newest_wall_s, each.found.st_mtime)
+            elif each.is_entered:
+                folders.append(each.parts)
+            else:
+                remove(each.parent, each.parts[-1])
+        for *above, name in reversed(folders):
+            # This fails for a folder that has results.
+            with contextlib.suppress(OSError), self._open_folder(above) as fd:
+                os.rmdir(name, dir_fd=fd)
+        return newest_wall_s
+
+    def strip(self, remove: Callable[[int, str], None]) -> None:
+        """Remove all but the logs."""
+        with self._open_folder([]) as fd, os.scandir(fd) as entries:
+            for each in entries:
+                if not (_LOG.fullmatch(each.name) and each.is_file(follow_symlinks=False)):
+                    remove(fd, each.name)
+
+
+def _is_cache(parent: int, name: str) -> bool:
+    return name in _CACHE_NAMES or any(
+        os.access(f"{name}/{marker}", os.F_OK, dir_fd=parent, follow_symlinks=False)
+        for marker in _CACHE_MARKERS
+    )
+
+
+@contextlib.contextmanager
+def opened(work_dir: str, parts: tuple[str, ...], kept: Kept) -> Iterator[tuple[int, Tree]]:
+    """Yield a sandbox's descriptor and its `Tree`, with the agent's own permissions."""
+    with (
+        sandbox.open_root(work_dir) as root,
+        sandbox.closing(sandbox.open_directory(root, parts)) as fd,
+    ):
+
+        def open_folder(below: list[str]) -> AbstractContextManager[int]:
+            return sandbox.closing(sandbox.open_directory(fd, below))
+
+        yield fd, Tree("/".join((work_dir, *parts)), kept, open_folder)

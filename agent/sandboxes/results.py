@@ -1,0 +1,138 @@
+"""The records of the sandboxes that hold results, which are kept longer than other sandboxes.
+
+A record is written before its task starts, so results are kept even if the host loses power.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.sandboxes")
+
+FORMAT: Final = 2
+_DIRECTORY: Final = "sandboxes/outputs"
+
+
+class Kept(NamedTuple):
+    """The record of one container's sandbox.
+
+    Attributes:
+        patterns: The declared outputs.
+        is_fetching: Whether the task's files have yet to arrive. The task has then not started, and
+            nothing but its logs is a result.
+        inputs_ns: From when until when the fetcher wrote the task's inputs, by the clock of the
+            file system. Empty if the task has no inputs.
+        is_trimmed: Whether the sandbox has been reduced to its results and logs.
+        removed_wall_s: When a full disk made the agent remove the results, or 0.
+    """
+
+    patterns: Sequence[str] = ()
+    is_fetching: bool = False
+    inputs_ns: Sequence[int] = ()
+    is_trimmed: bool = False
+    removed_wall_s: float = 0.0
+
+    def is_input(self, found: os.stat_result) -> bool:
+        """Return whether a file is still as the fetcher left it.
+
+        A file's change time tells that without a list of the inputs. Every write, rename or copy
+        sets the change time, and no program can set it back.
+        """
+        start_ns, end_ns = self.inputs_ns or (0, 0)
+        return self.is_fetching or start_ns <= found.st_ctime_ns < end_ns
+
+
+def read(work_dir: str, container_id: str) -> Kept | None:
+    """Return a container's record, if it has one. Raises UnsupportedFormat."""
+    path = Path(work_dir, _DIRECTORY, container_id)
+    try:
+        content = json.loads(path.read_bytes())
+        if pop_format(path, content, FORMAT) == 1:
+            content = _from_format_1(content)
+        return Kept(**content)
+    except FileNotFoundError:
+        return None
+    except LookupError, TypeError, ValueError:
+        # A power failure has cut the record short. The default record keeps every file.
+        return Kept()
+
+
+def _from_format_1(content: dict[str, Any]) -> dict[str, Any]:
+    """Drop the owner's allowance, and the end time, which the sandbox's own time also tells."""
+    return {key: content[key] for key in ("patterns", "is_trimmed")}
+
+
+def _encode(kept: Kept) -> bytes:
+    return json.dumps({FORMAT_KEY: FORMAT, **kept._asdict()}).encode()
+
+
+class Results:
+    """The records of all sandboxes with results, one file each. Thread-safe."""
+
+    def __init__(self, work_dir: str) -> None:
+        self._directory = Path(work_dir, _DIRECTORY)
+        self._lock = threading.Lock()
+        names = (each.name for each in self._directory.glob("[!.]*"))
+        self._all = {name: found for name in names if (found := read(work_dir, name))}
+        # The records that a full disk has kept from being written.
+        self._unsaved: set[str] = set()
+
+    def get(self, container_id: str) -> Kept | None:
+        return self._all.get(container_id)
+
+    def ids(self) -> set[str]:
+        return set(self._all.copy())
+
+    def add(self, container_id: str, kept: Kept) -> None:
+        """Store the record of a container that is about to start."""
+        self._all[container_id] = kept
+        # Every run pays for this write, so it does without a temporary file.
+        path, flags = f"{self._directory}/{container_id}", os.O_WRONLY | os.O_CREAT | os.O_EXCL
+        try:
+            with open(os.open(path, flags, 0o600), "wb", buffering=0) as file:  # noqa: PTH123
+                file.write(_encode(kept))
+        except OSError:
+            self.update(container_id)
+
+    def update(self, container_id: str, **changes: Any) -> None:
+        """Change a container's record, if it has one."""
+        with self._lock:
+            if (kept := self._all.get(container_id)) is None:
+                return
+            kept = self._all[container_id] = kept._replace(**changes)
+            try:
+                write_atomically(self._directory / container_id, _encode(kept), mode=0o600)
+            except OSError as error:
+                if container_id not in self._unsaved:
+                    log.warning("failed to record results", container=container_id, error=error)
+                self._unsaved.add(container_id)
+            else:
+                self._unsaved.discard(container_id)
+
+    def retry_writes(self) -> None:
+        """Write the records that exist only in memory."""
+        for container_id in self._unsaved.copy():
+            self.update(container_id)
+
+    def forget(self, container_id: str) -> None:
+        """Delete the record of a sandbox that is gone."""
+        with self._lock, contextlib.suppress(OSError):
+            self._unsaved.discard(container_id)
+            if self._all.pop(container_id, None) is not None:
+                (self._directory / container_id).unlink()
+
+    def forget_missing(self, container_id: str, expired_wall_s: float) -> None:
+        """Forget a sandbox that a scan did not find. A scan can fail, so wait for its expiry."""
+        with contextlib.suppress(OSError):
+            if (self._directory / container_id).stat().st_mtime < expired_wall_s:
+                self.forget(container_id)
