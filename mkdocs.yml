@@ -232,6 +232,7 @@ nav:
       - benchmarks/submissions.md
       - benchmarks/futures.md
       - benchmarks/relay.md
+      - benchmarks/results.md
       - benchmarks/engines.md
       - benchmarks/isolation.md
       - benchmarks/security.md

@@ -31,6 +31,7 @@ BENCHES: Final = {
     "history": "bench.history",
     "uploads": "bench.uploads",
     "projects": "bench.projects",
+    "outputs": "bench.outputs",
     "relay": "bench.relay",
     "slurm": "bench.slurm",
     "isolation": "bench.isolation",

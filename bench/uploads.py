@@ -68,14 +68,14 @@ def measure(running: Processes, size_mb: int, agents: int) -> dict[str, float]:
     for number in range(agents):
         flags = "--master", address, "--resources", "cpus:1;mem:256"
         kinds[running.daemon(f"agent-{number}", *flags)[0].pid] = "agent"
-    before, peaks = _memory_mb("VmRSS"), dict[int, float]()
+    before, peaks = memory_mb("VmRSS"), dict[int, float]()
     argv = [sys.executable, "-m", "mesos_py.cli", "run", "--master", address, "--timeout", "10m"]
     argv += ["-n", str(agents), "--upload", str(path), "echo $MESOS_AGENT_ID $(sha256sum <data)"]
     began_s = time.perf_counter()
     client = running.start("client", argv)
     kinds[client.pid] = "client"
     while client.poll() is None:
-        peaks |= _memory_mb("VmHWM")
+        peaks |= memory_mb("VmHWM")
         with contextlib.suppress(subprocess.TimeoutExpired):
             client.wait(_SAMPLE_S)
     found = {"run": time.perf_counter() - began_s, "floor": _copy_locally(path, agents)}
@@ -88,7 +88,8 @@ def measure(running: Processes, size_mb: int, agents: int) -> dict[str, float]:
     return found
 
 
-def _memory_mb(field: str) -> dict[int, float]:
+def memory_mb(field: str) -> dict[int, float]:
+    """Return a field of /proc/PID/status for each process that the benchmark has started."""
     found = {}
     for child in psutil.Process().children(recursive=True):
         with contextlib.suppress(OSError):

@@ -106,7 +106,7 @@ class FileService(AgentFilesServicer):
         self, request: agent_pb2.ReadLogRequest, context: Context
     ) -> AsyncIterator[agent_pb2.LogChunk]:
         try:
-            async with self._authorized(context, request, ticket_for=request) as allowed:
+            async with self._authorized(context, request) as allowed:
                 async for chunk in self._read(request, allowed):
                     yield chunk
         except MesosPyError as error:
@@ -180,12 +180,12 @@ class FileService(AgentFilesServicer):
 
     @contextlib.asynccontextmanager
     async def _authorized(
-        self,
-        context: Context,
-        request: agent_pb2.ReadLogRequest | agent_pb2.OutputRequest,
-        ticket_for: agent_pb2.ReadLogRequest | None = None,
+        self, context: Context, request: agent_pb2.ReadLogRequest | agent_pb2.OutputRequest
     ) -> AsyncIterator[MayRead]:
-        with self._logins.grpc(context, ticket_for) as caller, audited(caller):
+        with self._logins.grpc(context) as peer, audited(peer):
+            caller = peer
+            if isinstance(request, agent_pb2.ReadLogRequest):
+                caller = self._logins.for_read(peer, context, request)
             if isinstance(caller, ExecutorCaller):
                 raise caller.denied(Action.ACCESS_SANDBOXES, None, "own nested containers only")
             if isinstance(request, agent_pb2.ReadLogRequest) and request.HasField("sandbox"):

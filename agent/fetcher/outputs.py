@@ -21,6 +21,7 @@ from mesos_py.election import Detector
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, NotFound
 from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.model.task_output import reuse_response_buffers
+from mesos_py.security import read_tickets
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
@@ -80,9 +81,9 @@ async def _ask_leader(
 
 async def _read_from_agent(place: OutputsReply, identity: Identity) -> AsyncGenerator[bytes]:
     address = parse_address(place.address)
-    login = [("authorization", f"Bearer {place.ticket}")] if place.ticket else []
+    metadata = *identity.metadata(), NAMES_SANDBOX, (read_tickets.KEY, place.ticket)
     async with rpc.open_channel(address, identity) as channel:
-        call = AgentFilesStub(channel).ReadLog(place.read, metadata=(*login, NAMES_SANDBOX))
+        call = AgentFilesStub(channel).ReadLog(place.read, metadata=metadata)
         try:
             async for chunk in call:
                 yield chunk.data

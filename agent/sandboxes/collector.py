@@ -36,10 +36,11 @@ from agent.sandboxes.inventory import (
     move_to_trash,
     scan,
 )
-from agent.sandboxes.pressure import WARNING_S, Holding, Ledger
+from agent.sandboxes.pressure import Holding, Ledger
 from agent.sandboxes.removals import Removal, Removals
 from agent.sandboxes.results import Results
 from agent.sandboxes.retention import Retention
+from agent.sandboxes.shortage import Shortage, Step
 from agent.sandboxes.stored_census import Share, StoredCensus
 from agent.sandboxes.volume_growth import VolumeGrowth
 from mesos_py.errors import Conflict
@@ -153,9 +154,7 @@ class Collector:
         # Sandboxes that this sweep failed to remove.
         self._stuck: set[str] = set()
         self._evicted: set[str] = set()
-        # When each run was warned during the current shortage.
-        self._warned_wall_s: dict[str, float] = {}
-        self._short_since_wall_s = math.inf
+        self._shortage: Shortage | None = None
         self._ended: deque[tuple[str, ...]] = deque()
         self._known: dict[tuple[str, ...], SandboxInfo] = {}
         self._scanned_wall_s: float | None = None
@@ -203,7 +202,7 @@ class Collector:
             self._stored.expire()
         self.urgent = any(shortage)
         if not self.urgent:
-            self._warned_wall_s, self._short_since_wall_s = {}, math.inf
+            self._shortage = None
         if shortage.bytes:
             self.host.shrink_cache(shortage.bytes)
 
@@ -289,6 +288,10 @@ class Collector:
             found = {each.parts: each for each in scan(root, now_wall_s)}
         for container_id in ended.difference(parts[-1] for parts in found):
             self.results.forget_missing(container_id, now_wall_s - self._limits.outputs_retention_s)
+        for parts in found if scanned_s is None else ():
+            # The agent may have stopped before it could report the removal.
+            if (kept := self.results.get(parts[-1])) is not None and kept.removed_wall_s:
+                self.host.report_removal(parts)
         for parts, old in self._known.items():
             if parts in found and found[parts].idle_since_wall_s == old.idle_since_wall_s:
                 found[parts] = old  # Keep the measured size.
@@ -367,20 +370,19 @@ class Collector:
         # Free up to twice the needed space, so that running tasks do not fill the disk again before
         # the next health check.
         relief = ledger.relieve(needed, needed, may_evict=self._limits.evict)
+        shortage = self._shortage = self._shortage or Shortage(now_wall_s)
         for victim in relief.evict:
-            container_id = victim.parts[-1]
-            if victim.is_result and container_id not in self._warned_wall_s:
-                self._warned_wall_s[container_id] = now_wall_s
+            step = (
+                shortage.step_for(victim.parts[-1], now_wall_s) if victim.is_result else Step.STOP
+            )
+            if step is Step.WARN:
                 self.host.warn(running[victim.parts], kind)
-            elif now_wall_s >= self._warned_wall_s.get(container_id, -math.inf) + WARNING_S:
-                self._evicted.add(container_id)
+            elif step is Step.STOP:
+                self._evicted.add(victim.parts[-1])
                 self.host.evict(running[victim.parts], kind)
-        # If no task is at fault, the disk may be full only for a moment, and results can wait.
-        self._short_since_wall_s = min(self._short_since_wall_s, now_wall_s)
-        is_brief = now_wall_s - self._short_since_wall_s < WARNING_S
-        may_wait = (
-            is_brief and sum(x.size[kind] for x in running.values()) < needed * capacity[kind]
-        )
+        # If tasks are writing, they need the space now. Otherwise, results can wait for a moment.
+        is_idle = sum(each.size[kind] for each in running.values()) < needed * capacity[kind]
+        may_wait = is_idle and shortage.may_pass(now_wall_s)
         due = [self._known[x.parts] for x in relief.remove if not (x.is_result and may_wait)]
         return self._remove(due, now_wall_s, _Cause.SHORTAGE)
 

@@ -9,7 +9,7 @@ from agent.isolation.base import Limitation
 from agent.isolation.disk.isolator import MB, limit_of
 from agent.sandboxes.census import Measured, Running
 from agent.sandboxes.inventory import INODES
-from agent.sandboxes.pressure import WARNING_S
+from agent.sandboxes.shortage import WARNING_S
 from mesos_py.base.human_units import format_size
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

@@ -21,9 +21,6 @@ RESERVE: Final = 0.05
 # Each tenant gets an allowance of disk space for its newest sandboxes. With more tenants than this,
 # the allowances shrink, so that their total stays the same.
 MAX_ALLOWANCES: Final = 5
-# How long a run may continue after the warning that it fills the disk, and how long a shortage that
-# no task has caused may last before results are removed.
-WARNING_S: Final = 30.0
 
 
 class Holding(NamedTuple):

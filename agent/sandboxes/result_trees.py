@@ -166,8 +166,10 @@ class Tree:
             return 0.0
         newest_wall_s, folders = 0.0, []
         for each in self.walk(self.patterns()):
-            if each.role in (Role.RESULT, Role.LOG) or each.declared:
+            if each.role in (Role.RESULT, Role.LOG):
                 newest_wall_s = max(newest_wall_s, each.found.st_mtime)
+            elif each.declared:
+                continue
             elif each.is_entered:
                 folders.append(each.parts)
             else:

@@ -11,6 +11,8 @@ from typing import Final
 
 from mesos_py.v1.agent_pb2 import ReadLogRequest
 
+# The gRPC metadata that carries a ticket. Its holder logs in as usual.
+KEY: Final = "mesos-py-read-ticket"
 # Long enough for the clocks of two hosts to differ by minutes.
 _LIFETIME_S: Final = 600
 

@@ -1455,7 +1455,7 @@ class OutputsReply(_message.Message):
     TICKET_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     address: _builtins.str
-    """Without `relay`: the agent that has the outputs, the call to make there, and its bearer token."""
+    """Without `relay`: the agent that has the outputs, the call to make there, and a ticket for it."""
     ticket: _builtins.str
     data: _builtins.bytes
     """With `relay`: the next chunk of the archive."""

@@ -10,7 +10,7 @@ from agent.checkpoint.migrate import migrate
 from agent.checkpoint.store import Checkpoint
 from agent.core.state.journal import Kind
 from agent.devices import memo
-from agent.sandboxes.outputs import Outputs
+from agent.sandboxes.results import Results
 from master.backup import file as backups
 from mesos_py.cli.commands.setup.hosts import release
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
@@ -98,15 +98,17 @@ def test_checkpoint_keeps_the_running_tasks(stored):
     assert {"web", "extended", "dev"} <= names
 
 
-def test_agent_keeps_its_promise_for_the_outputs_of_the_sweep(fixtures):
+def test_agent_keeps_the_outputs_of_the_sweep(fixtures):
     work_dir = fixtures / "lab/agent"
-    outputs = Outputs(str(work_dir), allowance=0.1)
-    assert len(outputs.ids()) == 3
-    for container_id in outputs.ids():
-        kept = outputs.get(container_id)
-        assert kept.patterns == ["result.txt"]
-        assert kept.promised_bytes > 0
-        assert_retains(kept._asdict(), load(work_dir / "sandboxes/outputs" / container_id))
+    results = Results(str(work_dir))
+    assert len(results.ids()) == 3
+    for container_id in results.ids():
+        kept, written = (
+            results.get(container_id),
+            load(work_dir / "sandboxes/outputs" / container_id),
+        )
+        assert kept.patterns == written["patterns"] == ["result.txt"]
+        assert (kept.is_trimmed, kept.is_fetching) == (written["is_trimmed"], False)
 
 
 def test_withheld_gpus_keep_their_reasons(stored):

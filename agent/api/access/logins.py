@@ -85,19 +85,23 @@ class Logins:
             yield caller
 
     @contextlib.contextmanager
-    def grpc(self, context: Context, read: ReadLogRequest | None = None) -> Iterator[Caller]:
+    def grpc(self, context: Context) -> Iterator[Caller]:
         """Yield the caller of a gRPC call, and interrupt the call if its access is revoked.
 
-        With `read`, the master's ticket for that request counts as the master's own token. Raises
-        Unauthenticated, or Forbidden when a permission is withdrawn.
+        Raises Unauthenticated, or Forbidden when a permission is withdrawn.
         """
-        caller, peer = self.identify(context, read)
+        caller, peer = self.identify(context)
         with interrupted_if_revoked(self.guard, peer):
             yield caller
 
-    def identify(
-        self, context: Context, read: ReadLogRequest | None = None
-    ) -> tuple[Caller, Caller]:
+    def for_read(self, caller: Caller, context: Context, request: ReadLogRequest) -> Caller:
+        """Return the master in place of a caller that has the master's ticket for this request."""
+        ticket = dict(tuple(context.invocation_metadata() or ())).get(read_tickets.KEY)
+        if ticket and read_tickets.is_valid(str(ticket), self.master_token, request, time.time()):
+            return MasterCaller(self.guard.policy, caller.peer)
+        return caller
+
+    def identify(self, context: Context) -> tuple[Caller, Caller]:
         """Return (caller, peer) for a gRPC call. Raises Unauthenticated.
 
         `peer` is the result of ordinary authentication by `Guard`. If the call carries the bearer
@@ -106,10 +110,7 @@ class Logins:
         """
         token, policy = bearer_token(grpc_authorization(context)), self.guard.policy
         caller: Caller | None = None
-        if token and (
-            hmac.compare_digest(token.encode(), self.master_token.encode())
-            or (read and read_tickets.is_valid(token, self.master_token, read, time.time()))
-        ):
+        if token and hmac.compare_digest(token.encode(), self.master_token.encode()):
             caller = MasterCaller(policy, readable_peer(context.peer()))
         elif (executor := self.executors.bearer(token)) is not None:
             caller = ExecutorCaller(policy, executor, readable_peer(context.peer()))

@@ -131,6 +131,7 @@ RPCS = {
     "AgentFiles/ListFiles": (0, 401, 404, 200),
     "AgentFiles/ReadLog": (0, 401, 404, 200),
     "AgentFiles/ReadOutput": (0, 401, 404, 200),
+    "AgentFiles/RemoveSandbox": (0, 401, 403, 403),
     "AgentHistory/ReadHistory": (0, 401, 403, 200),
     "AgentInput/WriteInput": (0, 401, 403, 200),
     "AgentOperatorService/Execute": (0, 401, 403, 200),
@@ -285,6 +286,7 @@ def test_every_agent_rpc_enforces_its_access_rule(world):
     framework_id, task_id = pb.FrameworkID(value=world.alice.id), pb.TaskID(value="web")
     messages = {
         "ListFiles": agent_pb2.ReadLogRequest(framework_id=framework_id, task_id=task_id),
+        "RemoveSandbox": agent_pb2.ReadLogRequest(framework_id=framework_id, task_id=task_id),
         "ReadHistory": AgentQuery(),
         "WriteInput": InputRequest(),
         "ReadLog": agent_pb2.ReadLogRequest(

@@ -18,7 +18,7 @@ import pytest
 import mesos_py.v1
 from master.registry.restoring import with_restoration
 from master.registry.snapshot import Snapshot
-from mesos_py import TASK_RUNNING
+from mesos_py import TASK_FINISHED, TASK_RUNNING
 from mesos_py.errors import Forbidden
 from mesos_py.http.jsonpb import from_object
 from mesos_py.model.job_requests import make_request
@@ -430,6 +430,11 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
     relay = transfer_pb2.RelayRequest(
         framework_id=stdin.framework_id, task_id=cursors[0]["task_id"]
     )
+    task = {"framework_id": stdin.framework_id, "task_id": relay.task_id}
+    outputs = agent_pb2.OutputsRequest(**task, source=task)
+    with Framework(scene.cluster.address, HIDDEN, driver={"identity": scene.callers["admin"]}) as f:
+        f.status(task_id := f.launch("true", cpus=0.1, mem=32), TASK_FINISHED)
+        ended = {"framework_id": {"value": f.id}, "task_id": {"value": task_id}}
     has_relay = scene.cluster.master.flags["front"] == "lean"
     upload = {"user": "nobody", "digest": hashlib.sha256(b"x").hexdigest()}
     snapshot = with_restoration(Snapshot(1, {}), 0, resume_runs=False).pack()
@@ -447,6 +452,8 @@ def test_every_master_rpc_enforces_its_access_rule(scene, running):
         "OperatorService/CallJobs": (OPEN, make_request("GET", "/jobs")),
         "OperatorService/Execute": (OPEN, op.Call(type=op.Call.GET_HEALTH)),
         "OperatorService/ReadLog": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, log)),
+        "OperatorService/GetOutputs": (DENIED, outputs),
+        "OperatorService/RemoveSandbox": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, ended)),
         "OperatorService/ReadOutput": (
             UNKNOWN,
             from_object(agent_pb2.OutputRequest, {**ids, "cursors": cursors}),

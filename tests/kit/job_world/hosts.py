@@ -288,6 +288,10 @@ class Host:
     def _start(self, process):
         container_id = process.spec.container_id
         missing = self.cluster.missing_uris & {each.value for each in process.info.command.uris}
+        for task_id in self.cluster.lost_outputs & {e.task_id for e in process.info.outputs_from}:
+            lost = pb.MissingOutputs(task_id=task_id, reason="removed", is_lost=True)
+            self._input(self._core.on_outputs_missing, container_id, lost)
+            missing = {task_id}
         if process.signals or missing:
             process.failed = bool(missing)
             self._remove(process, "does not start")

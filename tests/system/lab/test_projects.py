@@ -78,15 +78,15 @@ def test_executor_runs_in_a_project_environment_that_has_no_mesos_py(lab):
     assert lab.ann.output(*program) == "ann 1 rows\n scripts"
 
 
-SHORT_GC = {"gc_delay": "0s", "disk_watch_interval": "100ms", "outputs_allowance": "0"}
+SHORT_GC = {"gc_delay": "0s", "disk_watch_interval": "100ms"}
 
 
 @pytest.mark.parametrize("lab", [SHORT_GC], indirect=True, ids=["short-gc"])
 def test_one_cp_fetches_a_sweep_after_its_job_and_sandboxes_are_deleted(lab):
     ann = lab.ann
-    command = "echo log; touch scratch; mkdir out; [ $MESOS_PY_INSTANCE = 1 ] || date > out/score"
+    command = "echo log; mkdir .cache out; touch .cache/scratch; [ $MESOS_PY_INSTANCE = 1 ] || date > out/score"
     job = ann.cli("run", "-d", "-n", "3", "--name", "sweep", "--output", "out", command)
-    assert "may be removed early" in ann.run(*MESOS_PY, "job", "wait", "sweep").err
+    assert "left 1 file" in ann.run(*MESOS_PY, "job", "wait", "sweep").err
     ann.cli("job", "delete", job)
     until(lambda: not any("scratch" in names for *_, names in os.walk(lab.cluster.directory)))
     lab.agent.stop()

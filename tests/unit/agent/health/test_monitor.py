@@ -87,7 +87,7 @@ async def test_launch_that_may_have_filled_the_disk_is_not_returned(monitor, spa
 
 
 @pytest.mark.parametrize(
-    ("field", "name", "minimum"), [("f_bavail", "disk_space", 256), ("f_favail", "inodes", 5000)]
+    ("field", "name", "minimum"), [("f_bavail", "disk_space", 2048), ("f_favail", "inodes", 5000)]
 )
 async def test_space_check_recovers_only_above_its_minimum(monitor, space, field, name, minimum):
     for free, fails in [(minimum, False), (minimum - 1, True), (minimum, True), (10**4, False)]:

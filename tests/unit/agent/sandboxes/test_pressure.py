@@ -67,3 +67,28 @@ def test_large_completed_array_goes_before_any_task_is_evicted():
 )
 def test_task_is_not_evicted_for_a_trifle_in_vain_or_on_a_guess(needed, excess, unknown):
     assert relieve(needed, [], array(BOB, 1, excess), unknown=unknown) == ([], [])
+
+
+def results(uid, count, size):
+    return [each._replace(is_result=True) for each in array(uid, count, size, DAY)]
+
+
+def test_results_do_not_age_as_the_disk_fills():
+    assert not aged(0.99, results(ALICE, 9, 0.1))
+
+
+def test_shortage_takes_other_sandboxes_and_then_the_oldest_results_of_the_heaviest_user():
+    heavy, other = results(ALICE, 5, 0.1), array(CAROL, 1, 0.001)
+    chosen = relieve(0.15, [*results(BOB, 3, 0.1), *heavy, *other])
+    assert chosen == (other + heavy[:2], [])
+
+
+def test_small_old_results_stay_if_a_large_one_must_go_anyway():
+    large = Holding(("large",), ALICE, 0.5, 60, is_result=True)
+    assert relieve(0.05, [*results(ALICE, 3, 0.01), large]) == ([large], [])
+
+
+@pytest.mark.parametrize(("stored", "is_stopped"), [(0.1, True), (0.4, False)])
+def test_run_is_stopped_only_if_it_outweighs_its_users_results(stored, is_stopped):
+    old, run = results(ALICE, 1, stored), [Holding(("run",), ALICE, 0.3, is_result=True)]
+    assert relieve(0.05, old, run, may_evict=False) == (([], run) if is_stopped else (old, []))

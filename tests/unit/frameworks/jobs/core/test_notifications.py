@@ -338,21 +338,23 @@ def test_text_loses_its_markup(text, expected):
     assert plain(text) == expected
 
 
-def test_outputs_at_risk_are_reported_once_without_notify_and_outlive_the_job(world):
-    number = world.submit("run_s=20", instances=2, outputs=["out"], delete_after="1m")
-    world.run_for(5)
-    core = world.shell.core
-    [job] = core.state.jobs.values()
-    warn = partial(notifications.on_outputs_at_risk, core.state, job, reason="too large")
-    world.shell.run("GET", lambda: [warn(each) for each in job.attempts.values()])
+def test_removed_results_are_reported_once_without_notify_after_the_job_is_deleted(world):
+    number = world.submit("run_s=2", instances=2, delete_after="1m")
     world.run_for(120)
+    assert not world.shell.core.state.jobs
+
+    for process in world.launches():
+        world.request("POST", "/results:removed", {"host": "gpu1", "tasks": [process.task_id, "x"]})
     world.fail_over()
     world.run_for(5)
 
-    assert world.happened() == ["may lose its outputs early"]
-    assert not world.shell.core.state.jobs
-    [row] = world.shell.peek("/submissions")["submissions"]
-    assert row["warning"].endswith(f"too large. Fetch them with: mesos-py cp {number} DEST")
+    assert world.happened() == ["has lost results"]
+    assert "results were removed early from gpu1" in world.get(number)["warning"]
+    told = []
+    for world.principal in ("ben", "ann", "ann"):
+        reply = world.request("POST", "/submissions", {"job": {"command": "run_s=1"}})
+        told.append(any(f"results of submission {number};" in each for each in reply["warnings"]))
+    assert told == [False, True, False]
 
 
 def test_record_of_a_shell_warns_while_a_drain_waits():

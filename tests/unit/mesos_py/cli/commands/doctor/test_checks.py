@@ -27,7 +27,6 @@ PROTECTIONS = {
     "private_loopback": "--no-private-loopback",
     "container_pids_limit": "--cgroups-pids-limit",
     "disk_quota_enforced": "--enforce-container-disk-quota",
-    "default_disk_quota_bytes": "--container-disk-default-quota",
 }
 METRICS = {
     "open_fds": 50,
