@@ -119,8 +119,8 @@ def _rsync(running: Processes, source: Path) -> float:
     config.write_text(f"use chroot = no\nuid = {os.getuid()}\n[source]\npath = {source}\n")
     options = f"--config={config}", f"--port={port}", "--address=127.0.0.1"
     daemon = running.start("rsyncd", ["rsync", "--daemon", "--no-detach", *options])
-    url = f"rsync://127.0.0.1:{port}/"
-    while daemon.poll() is None and subprocess.run(["rsync", url], capture_output=True).returncode:
+    url, null = f"rsync://127.0.0.1:{port}/", subprocess.DEVNULL
+    while daemon.poll() is None and subprocess.call(["rsync", url], stdout=null, stderr=null):
         time.sleep(0.05)
     began_s = time.perf_counter()
     subprocess.run(["rsync", "-a", f"{url}source/", dest], check=True)

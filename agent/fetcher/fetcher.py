@@ -22,14 +22,14 @@ from pathlib import Path
 from typing import IO, Final
 
 from agent.core.state.effects import ContainerSpec
-from agent.fetcher import input_times, outputs
+from agent.fetcher import outputs
 from agent.fetcher.cache import Cache, Fill, Key, Lease, NotCacheable, Reservation
 from agent.fetcher.job import FORMAT, Item, Job, is_remote
 from agent.fetcher.turns import OutOfTime, Turns
 from agent.fetcher.uploads import UploadSource, download
 from agent.fetcher.uris import parse_item
 from agent.fetcher.watch import FetchFailed, JobMonitor
-from agent.os_level import sandbox
+from agent.os_level import input_times, sandbox
 from agent.os_level.users import User
 from agent.sharing.requester import NOBODY, Requester
 from agent.sharing.slots import FairSlots
@@ -74,7 +74,6 @@ class Fetcher:
 
     Attributes:
         outputs: Streams the outputs of earlier tasks.
-        on_fetched: Called with a container's ID and `Kept.inputs_ns`, once its files have arrived.
         on_missing: Called with a container's ID before its fetch fails for lack of outputs.
     """
 
@@ -82,7 +81,6 @@ class Fetcher:
         self, work_dir: str, limits: Limits, metrics: Metrics, uploads: UploadSource | None = None
     ) -> None:
         self.outputs: outputs.OutputsSource | None = None
-        self.on_fetched: Callable[[str, tuple[int, int]], None] = lambda *_: None
         self.on_missing: Callable[[str, MissingOutputs], None] = lambda *_: None
         self._uploads = uploads
         self._work_dir = work_dir
@@ -209,10 +207,10 @@ class Fetcher:
             await self._fetch_all(spec.command, user, destination)
         for source in (each for each in sources if not each.is_own):
             await self._restore(spec, source, user, destination)
-        end_ns = await input_times.next_tick_ns(destination.directory)
+        end_ns = await asyncio.to_thread(_next_tick_ns, os.dup(destination.directory))
         for source in (each for each in sources if each.is_own):
             await self._restore(spec, source, user, destination)
-        self.on_fetched(spec.container_id, (start_ns, end_ns))
+        spec.inputs.set(start_ns, end_ns)
 
     async def _restore(
         self, spec: ContainerSpec, source: OutputSource, user: User, destination: _Destination
@@ -441,6 +439,12 @@ class _Destination:
             return
         found = os.fstat(self.stderr)
         os.close(sandbox.open_output(self.directory, sandbox.STDOUT, found.st_uid, found.st_gid))
+
+
+def _next_tick_ns(directory: int) -> int:
+    # The thread has its own descriptor, because a cancelled fetch closes the original.
+    with sandbox.closing(directory):
+        return input_times.next_tick_ns(directory)
 
 
 def _key(owner: int | str, item: Item) -> Key:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -86,8 +87,9 @@ class SandboxManager:
         """Record whether a container that is about to start keeps its results."""
         if (task := spec.task) is not None and (task.keep_results or task.outputs):
             self.results.add(spec.container_id, Kept(list(task.outputs), spec.needs_fetch))
+            spec.inputs.on_change = partial(self._fetched, spec.container_id)
 
-    def fetched(self, container_id: str, inputs_ns: tuple[int, int]) -> None:
+    def _fetched(self, container_id: str, inputs_ns: tuple[int, int]) -> None:
         self.results.update(container_id, is_fetching=False, inputs_ns=inputs_ns)
 
     def results_of(self, parts: tuple[str, ...]) -> TaskResults | None:

@@ -74,7 +74,7 @@ class BundleBuilder:
         groups = [*identity.groups, *spec.device_edits.groups]
         owner = user
         if identity.uid not in (0, user.uid):
-            groups.append(hand_over(Path(self._work_dir, *spec.sandbox), identity))
+            groups.append(hand_over(Path(self._work_dir, *spec.sandbox), identity, spec.inputs))
             # The container runs as a user from the image, so that user must own the volumes and
             # secret files.
             owner = User(identity.uid, identity.gid, None)

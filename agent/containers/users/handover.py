@@ -11,39 +11,55 @@ import errno
 import grp
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from agent.containers.users.accounts import Identity
-from agent.os_level import acls, sandbox
+from agent.core.state.effects import InputPeriod
+from agent.os_level import acls, input_times, sandbox
 
 # The group that is granted access to sandboxes. Neither useradd nor systemd allocates this GID.
 SANDBOX_GID: Final = 65531
+_ENTRY: Final = os.O_PATH | os.O_NOFOLLOW
 
 
-def hand_over(path: Path, user: Identity) -> int:
-    """Chown a sandbox's files to `user`, and return a GID that can write to the sandbox. Blocks."""
+def hand_over(path: Path, user: Identity, inputs: InputPeriod) -> int:
+    """Chown a sandbox's files to `user`, and return a GID that can write to the sandbox. Blocks.
+
+    A chown sets the change time, by which the agent tells a task's inputs from its results. The
+    inputs therefore go first, and `inputs` moves to the period of that pass.
+    """
     with sandbox.open_root(str(path)) as root:
-        owner = os.fstat(root).st_uid
-        pending: list[tuple[str, ...]] = [()]
-        while pending:
-            parts = pending.pop()
-            with sandbox.closing(sandbox.open_directory(root, parts)) as parent:
-                for name in os.listdir(parent):  # noqa: PTH208
-                    is_log = not parts and name in (sandbox.STDOUT, sandbox.STDERR)
-                    if not is_log and stat.S_ISDIR(_chown(parent, name, owner, user)):
-                        pending.append((*parts, name))
+        if inputs.end_ns:
+            start_ns = input_times.next_tick_ns(root)
+            if _chown_all(root, user, lambda changed_ns: changed_ns in inputs):
+                inputs.set(start_ns, input_times.next_tick_ns(root))
+        _chown_all(root, user, lambda changed_ns: changed_ns not in inputs)
         return open_to_group(root)
 
 
-def _chown(parent: int, name: str, owner: int, user: Identity) -> int:
-    """Give one of `owner`'s files or directories to `user`, and return the file's mode."""
-    with sandbox.closing(os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)) as fd:
-        found = os.fstat(fd)
-        # Skip files with another owner, which could be hard links to files outside the sandbox.
-        if found.st_uid == owner and not stat.S_ISLNK(found.st_mode):
-            os.chown(f"/proc/self/fd/{fd}", user.uid, user.gid)
-        return found.st_mode
+def _chown_all(root: int, user: Identity, is_due: Callable[[int], bool]) -> bool:
+    """Give `user` the files whose change time `is_due`, and return whether there were any."""
+    owner, has_changed = os.fstat(root).st_uid, False
+    pending: list[tuple[str, ...]] = [()]
+    while pending:
+        parts = pending.pop()
+        with sandbox.closing(sandbox.open_directory(root, parts)) as parent:
+            for name in os.listdir(parent):  # noqa: PTH208
+                if not parts and name in (sandbox.STDOUT, sandbox.STDERR):
+                    continue
+                with sandbox.closing(os.open(name, _ENTRY, dir_fd=parent)) as fd:
+                    found = os.fstat(fd)
+                    # Skip files with another owner, which could be hard links to files outside the
+                    # sandbox.
+                    is_own = found.st_uid == owner and not stat.S_ISLNK(found.st_mode)
+                    if is_own and is_due(found.st_ctime_ns):
+                        os.chown(f"/proc/self/fd/{fd}", user.uid, user.gid)
+                        has_changed = True
+                if stat.S_ISDIR(found.st_mode):
+                    pending.append((*parts, name))
+    return has_changed
 
 
 def open_to_group(directory: int) -> int:

@@ -20,6 +20,23 @@ type ExecutorKey = tuple[str, str]  # framework id, executor id
 
 
 @dataclass(slots=True)
+class InputPeriod:
+    """The change times, from `start_ns` to before `end_ns`, of the files that a task was given."""
+
+    start_ns: int = 0
+    end_ns: int = 0
+    # Stores the period. Thread-safe.
+    on_change: Callable[[tuple[int, int]], None] = lambda _: None
+
+    def __contains__(self, changed_ns: int) -> bool:
+        return self.start_ns <= changed_ns < self.end_ns
+
+    def set(self, start_ns: int, end_ns: int) -> None:
+        self.start_ns, self.end_ns = start_ns, end_ns
+        self.on_change((start_ns, end_ns))
+
+
+@dataclass(slots=True)
 class ContainerSpec:
     """Everything needed to start a container's main process."""
 
@@ -51,6 +68,7 @@ class ContainerSpec:
     device_edits: Edits = NO_EDITS
     # Returns the current IP addresses of the owner's services, by host name. Thread-safe.
     host_names: Callable[[], Mapping[str, str]] = dict
+    inputs: InputPeriod = field(default_factory=InputPeriod)
 
     @property
     def task(self) -> pb.TaskInfo | None:

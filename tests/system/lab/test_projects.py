@@ -84,7 +84,8 @@ SHORT_GC = {"gc_delay": "0s", "disk_watch_interval": "100ms"}
 @pytest.mark.parametrize("lab", [SHORT_GC], indirect=True, ids=["short-gc"])
 def test_one_cp_fetches_a_sweep_after_its_job_and_sandboxes_are_deleted(lab):
     ann = lab.ann
-    command = "echo log; mkdir .cache out; touch .cache/scratch; [ $MESOS_PY_INSTANCE = 1 ] || date > out/score"
+    command = "echo log; mkdir .cache out; touch .cache/scratch; "
+    command += "[ $MESOS_PY_INSTANCE = 1 ] || date > out/score"
     job = ann.cli("run", "-d", "-n", "3", "--name", "sweep", "--output", "out", command)
     assert "left 1 file" in ann.run(*MESOS_PY, "job", "wait", "sweep").err
     ann.cli("job", "delete", job)

@@ -106,7 +106,7 @@ class UserProvisioner:
             os.chown(path, user.uid, user.gid)
         for use in spec.volumes:
             VolumeStore(self._work_dir).chown(use.key, user.uid, user.gid)
-        return hand_over(Path(self._work_dir, *spec.sandbox), user)
+        return hand_over(Path(self._work_dir, *spec.sandbox), user, spec.inputs)
 
 
 def _is_mounted(request: CreateRequest, path: str) -> bool:

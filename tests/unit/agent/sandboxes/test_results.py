@@ -1,6 +1,5 @@
 """How long the agent keeps the results of runs, in virtual time."""
 
-import asyncio
 import os
 from pathlib import Path
 from types import SimpleNamespace
@@ -8,8 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from agent.fetcher import input_times
-from agent.os_level import sandbox
+from agent.os_level import input_times, sandbox
 from agent.sandboxes import result_trees
 from agent.sandboxes.census import Running
 from agent.sandboxes.host import Host
@@ -44,9 +42,9 @@ def end(world, name, mb=0, age_s=0):
     """Create the sandbox of a run that got INPUTS, and then wrote WRITTEN and CACHES."""
     path = world.sandbox(name)
     with sandbox.open_root(str(path)) as fd:
-        start_ns = asyncio.run(input_times.next_tick_ns(fd))
+        start_ns = input_times.next_tick_ns(fd)
         write(path, dict.fromkeys(INPUTS, "input"))
-        inputs_ns = start_ns, asyncio.run(input_times.next_tick_ns(fd))
+        inputs_ns = start_ns, input_times.next_tick_ns(fd)
     write(path, dict.fromkeys(WRITTEN | CACHES, "x"))
     (path / "deep/er/model").write_bytes(os.urandom(mb * MB))
     # As `cp -p` or `tar` would. Only the change time tells that the task wrote these.

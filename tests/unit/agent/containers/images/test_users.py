@@ -11,6 +11,8 @@ from agent.containers.images.files import ImageFiles
 from agent.containers.images.shared_devices import nodes_of
 from agent.containers.users.accounts import Accounts, Identity
 from agent.containers.users.handover import hand_over
+from agent.core.state.effects import InputPeriod
+from agent.os_level import input_times, sandbox
 from mesos_py.errors import InvalidValue
 
 pytestmark = pytest.mark.needs("root")
@@ -71,7 +73,7 @@ def test_handover_skips_links_and_keeps_the_owner_of_the_sandbox(tmp_path):
     os.chown(tmp_path / "foreign", 7, 7)
     (upload / "hard").hardlink_to(tmp_path / "foreign")
     (upload / "soft").symlink_to(tmp_path)
-    hand_over(upload.parent, ANN)
+    hand_over(upload.parent, ANN, InputPeriod())
     names = ".", "own", "..", "hard", "soft", "soft/linked"
     assert [(upload / each).stat().st_uid for each in names] == [1000, 1000, 0, 7, 0, 0]
 
@@ -100,3 +102,19 @@ def test_directory_of_another_user_shares_no_devices(devices):
     os.chown(devices, 7, 7)
     with pytest.raises(InvalidValue, match="unless root owns"):
         nodes_of("/dev/d", Bind("f", devices, is_host_path=True), [])
+
+
+@pytest.mark.needs("root")
+def test_handover_still_tells_inputs_from_the_outputs_of_an_earlier_attempt(tmp_path):
+    with sandbox.open_root(str(tmp_path)) as fd:
+        start_ns = input_times.next_tick_ns(fd)
+        (tmp_path / "train.py").touch()
+        inputs = InputPeriod(start_ns, input_times.next_tick_ns(fd))
+    (tmp_path / "checkpoint").touch()
+
+    for _ in range(2):
+        hand_over(tmp_path, ANN, inputs)
+
+    found = {each.name: each.stat() for each in tmp_path.iterdir()}
+    assert {each.st_uid for each in found.values()} == {ANN.uid}
+    assert [name for name, each in found.items() if each.st_ctime_ns in inputs] == ["train.py"]

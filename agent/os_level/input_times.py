@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
+import time
 from typing import Final
 
 # Longer than the tick of the kernel's clock for file times, which is at most 10 ms.
@@ -16,14 +16,15 @@ def now_ns(directory: int) -> int:
     return os.fstat(directory).st_ctime_ns
 
 
-async def next_tick_ns(directory: int) -> int:
+def next_tick_ns(directory: int) -> int:
     """Return a time that is later than all changes so far, and no later than any to come.
 
-    If the file system's clock is too coarse to wait for, the last inputs count as changed files.
+    This blocks for some milliseconds. If the file system's clock is too coarse to wait for, the
+    last inputs count as changed files.
     """
     start_ns = now_ns(directory)
     for _ in range(_MAX_WAIT_MS):
         if (found_ns := now_ns(directory)) > start_ns:
             return found_ns
-        await asyncio.sleep(0.001)
+        time.sleep(0.001)
     return start_ns
