@@ -13,8 +13,9 @@ from typing import Final
 
 from agent.core.state.records import SandboxLocation
 from agent.os_level import log_pipes
+from mesos_py.model.task_output import UNWRITTEN
 
-REASON: Final = "the agent's disk is full; the rest of the output waits in memory for free space"
+REASON: Final = UNWRITTEN
 # When the disk has room again, the task's end can be reported before the next retry of the write.
 _RETRIES: Final = 8
 

@@ -16,6 +16,7 @@ from mesos_py.config import textfiles
 from mesos_py.config.document_limits import toml_excess
 from mesos_py.errors import InvalidValue
 from mesos_py.model import project_files
+from mesos_py.model.copy_names import is_added_by_copy
 from mesos_py.model.output_paths import Selection
 from mesos_py.model.project_files import LOCK, PYPROJECT, REQUIREMENTS, VENV
 from mesos_py.uploads.packing import Source, is_environment
@@ -108,7 +109,7 @@ class Ignored:
         is_fetched_log = str(below) in ("stdout", "stderr") and not is_folder
         if path.name in _NEVER_SENT or is_fetched_log or is_environment(path):
             return True
-        if self._is_ignored(self._root / below, is_folder=is_folder):
+        if is_added_by_copy(path.name) or self._is_ignored(self._root / below, is_folder=is_folder):
             return True
         if is_folder or not (found := reduce(Selection.below, below.parts, self._outputs).matched):
             return False

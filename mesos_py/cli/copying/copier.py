@@ -13,13 +13,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.base.signals import ENDING
+from mesos_py.cli.copying import markers
 from mesos_py.cli.copying.extractor import Extractor
+from mesos_py.cli.copying.markers import Claim, Guard, Owner
 from mesos_py.cli.copying.operands import Source, target_of
+from mesos_py.cli.copying.placements import Keeping, Mirroring
 from mesos_py.cli.output import printable
-from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Unavailable
+from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Refused, Unavailable
 from mesos_py.model.output_paths import NOT_WRITTEN, Selection
 from mesos_py.model.sandbox_archive import OUTPUTS, PREFIX, Kind, Record, decode
-from mesos_py.model.task_output import FILES, reuse_response_buffers
+from mesos_py.model.task_output import FILES, UNWRITTEN, reuse_response_buffers
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -34,9 +37,13 @@ class Origin(NamedTuple):
     task_id: str
     agent_id: str
 
+    @property
+    def owner(self) -> Owner:
+        return Owner.of_task(self.framework_id, self.task_id)
+
 
 class Copier:
-    """A series of copies, which reports anything that is missing on stderr.
+    """A series of copies, which reports backups and anything that is missing on stderr.
 
     Attributes:
         code: The exit code so far.
@@ -46,6 +53,7 @@ class Copier:
         self._client, self._program = client, program
         self._shows_progress = sys.stderr.isatty() and not quiet
         self._reasons: Counter[str] = Counter()
+        self._backups = 0
         self.code = Exit.OK
 
     @property
@@ -58,6 +66,8 @@ class Copier:
         for reason, count in self._reasons.items():
             if (more := count - _MAX_REPEATS) > 0:
                 sys.stderr.write(f"{self._program}: incomplete: {more} more: {printable(reason)}\n")
+        if (more := self._backups - _MAX_REPEATS) > 0:
+            sys.stderr.write(f"{self._program}: kept {more} more files as NAME.~NUMBER~\n")
         return self.code
 
     def warn(self, path: str, reason: str) -> None:
@@ -70,25 +80,109 @@ class Copier:
         # bar.
         sys.stderr.write(f"{self._program}: incomplete: {path!r}: {printable(reason)}\n")
 
-    def copy(
-        self,
-        origin: Origin,
-        source: Source,
-        dest: str,
-        *,
-        only: Sequence[str] = (),
-        is_optional: bool = False,
-    ) -> None:
-        """Copy from one task. Raises MesosPyError or OSError.
+    def _on_kept(self, path: Path, backup: Path, reason: str) -> None:
+        self._backups += 1
+        if self._backups <= _MAX_REPEATS:
+            old, new = os.path.relpath(path), os.path.relpath(backup)
+            sys.stderr.write(f"{self._program}: {old!r} {reason}; kept it as {new!r}\n")
 
-        If `only` has patterns, no other path is written, whatever the agent sends. With
-        `is_optional`, the task need not have written its outputs.
+    def copy(self, origin: Origin, source: Source, dest: str, *, is_optional: bool = False) -> bool:
+        """Copy from one task, and return whether the source is a folder.
+
+        With `is_optional`, the task need not have written its outputs. Raises MesosPyError or
+        OSError.
         """
 
         def warn(path: str, reason: str) -> None:
             if not (is_optional and reason.startswith(NOT_WRITTEN)):
                 self.warn(path, reason)
 
+        with self._archive(origin, source, dest) as records:
+            try:
+                extractor = Extractor(records, warn)
+            except Refused as error:
+                if error.message != UNWRITTEN:
+                    raise
+                self.warn(source.path, UNWRITTEN)
+                return False
+            is_folder = extractor.root.kind is Kind.DIRECTORY
+            if dest == "-":
+                if is_folder:
+                    reason = "is a folder; only a file can go to stdout"
+                    raise InvalidValue("PATH", source.path, reason)
+                extractor.write_content(sys.stdout.buffer, source.path)
+            elif is_folder:
+                self._copy_folder(extractor, origin.owner, source, dest)
+            else:
+                self._copy_file(extractor, origin.owner, source, dest)
+        return is_folder
+
+    def _copy_file(self, extractor: Extractor, owner: Owner, source: Source, dest: str) -> None:
+        parent, name = target_of(source, dest, is_folder=False)
+        if parent / name == Path(dest):
+            # The user has named this very file, and so has asked to replace it.
+            extractor.extract(parent, name)
+        else:
+            Guard(owner).check(parent)
+            extractor.extract(parent, name, Keeping(parent, owner, self._on_kept))
+
+    def _copy_folder(self, extractor: Extractor, owner: Owner, source: Source, dest: str) -> None:
+        parent, name = target_of(source, dest, is_folder=True)
+        if (marker := markers.read(Path(dest))) and source.path in marker.sources.values():
+            # DEST is an earlier copy of this path. Complete it, instead of nesting a second copy.
+            parent, name = Path(dest), "."
+        root, guard = parent / name, Guard(owner)
+        for folder in filter(Path.is_dir, (Path(dest), root)):
+            guard.check(folder)
+        warnings = self._reasons.total()
+        with contextlib.closing(Mirroring(root, owner, self._on_kept, source.path)) as mirror:
+            extractor.extract(parent, name, mirror)
+            # After a warning, an absent file may only have been unreadable.
+            if self._reasons.total() == warnings:
+                mirror.retire_deleted()
+
+    def copy_outputs(self, origin: Origin, patterns: Sequence[str], dest: Path) -> None:
+        """Write a task's outputs into the folder in which the user works, as the command would.
+
+        No other path than `patterns` is written, whatever the agent sends. Successive runs share
+        the folder, so it is not marked as one run's. Raises MesosPyError or OSError.
+        """
+        source = Source("", OUTPUTS, "")
+        with self._archive(origin, source, str(dest)) as records:
+            extractor = Extractor(selected(records, patterns, self.warn), self.warn)
+            is_folder = extractor.root.kind is Kind.DIRECTORY
+            parent, name = target_of(source, str(dest), is_folder=is_folder)
+            extractor.extract(parent, name, Keeping(dest, origin.owner, self._on_kept))
+
+    def copy_each(
+        self, origins: Mapping[int, Origin], source: Source, dest: str, *, is_gang: bool
+    ) -> None:
+        """Copy from each task to DEST/INDEX, and continue after a task that cannot be read."""
+        lost: dict[str, str] = {}
+        with contextlib.closing(_claim_for_sweep(origins, source, dest)) as claim:
+            for index, origin in sorted(origins.items()):
+                folder = Path(dest, str(index))
+                problem = "is a link" if folder.is_symlink() else lost.get(origin.agent_id, "")
+                try:
+                    if not problem:
+                        claim.record(f"{index}/", source.path)
+                        folder.mkdir(exist_ok=True)
+                        # Usually only the leader of a gang writes results.
+                        self.copy(origin, source, str(folder), is_optional=is_gang and index > 0)
+                except Forbidden:
+                    raise
+                except (MesosPyError, OSError) as error:
+                    problem = str(error)
+                    if isinstance(error, Unavailable):
+                        lost[origin.agent_id] = problem
+                if problem:
+                    self.warn(str(folder), problem)
+                    with contextlib.suppress(OSError):
+                        folder.rmdir()
+
+    @contextlib.contextmanager
+    def _archive(self, origin: Origin, source: Source, dest: str) -> Iterator[Iterator[Record]]:
+        """Open the stream of a source's records."""
         with contextlib.ExitStack() as stack:
             for number in ENDING:
                 # Turn the signal into SystemExit, so that the temporary file is removed.
@@ -100,45 +194,29 @@ class Copier:
                 from mesos_py.cli.copying.progress import with_progress
 
                 records = stack.enter_context(contextlib.closing(with_progress(records)))
-            extractor = Extractor(selected(records, only, warn) if only else records, warn)
-            is_folder = extractor.root.kind is Kind.DIRECTORY
-            if dest != "-":
-                extractor.extract(*target_of(source, dest, is_folder=is_folder))
-            elif is_folder:
-                raise InvalidValue("PATH", source.path, "is a folder; only a file can go to stdout")
-            else:
-                extractor.write_content(sys.stdout.buffer, source.path)
-
-    def copy_each(
-        self, origins: Mapping[int, Origin], source: Source, dest: str, *, is_gang: bool
-    ) -> None:
-        """Copy from each task to DEST/INDEX, and continue after a task that cannot be read."""
-        target_of(source, dest, is_folder=True)
-        lost: dict[str, str] = {}
-        for index, origin in sorted(origins.items()):
-            folder = Path(dest, str(index))
-            problem = "is a link" if folder.is_symlink() else lost.get(origin.agent_id, "")
-            try:
-                if not problem:
-                    folder.mkdir(parents=True, exist_ok=True)
-                    # Usually only the leader of a gang writes results.
-                    self.copy(origin, source, str(folder), is_optional=is_gang and index > 0)
-            except Forbidden:
-                raise
-            except (MesosPyError, OSError) as error:
-                problem = str(error)
-                if isinstance(error, Unavailable):
-                    lost[origin.agent_id] = problem
-            if problem:
-                self.warn(str(folder), problem)
-                with contextlib.suppress(OSError):
-                    folder.rmdir()
+            yield records
 
     def _records(self, origin: Origin, source: Source) -> Generator[Record]:
         reuse_response_buffers()
         path = OUTPUTS if source.is_outputs else PREFIX + source.path
         for part in self._client.read_log(*origin[:2], path, resume=False):
             yield from decode(part.data)
+
+
+def _claim_for_sweep(origins: Mapping[int, Origin], source: Source, dest: str) -> Claim:
+    """Claim DEST for a run with several indices, unless it or an index's folder is another's."""
+    target_of(source, dest, is_folder=True)
+    folder, run = Path(dest), origins[min(origins)].owner.run
+    if folder.is_dir():
+        Guard(Owner(run)).check(folder)
+        # Check the indices that this run lacks too, because DEST/* would include them.
+        for each in folder.iterdir():
+            if each.name.isdecimal() and (marker := markers.read(each)):
+                is_own = marker.owner == Owner(run, int(each.name))
+                if not is_own and marker.has_results():
+                    raise marker.refusal(each)
+    folder.mkdir(exist_ok=True)
+    return Claim(folder, Owner(run))
 
 
 def selected(

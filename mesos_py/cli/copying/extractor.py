@@ -17,10 +17,22 @@ from typing import BinaryIO, Final
 
 from mesos_py.base import umask
 from mesos_py.errors import MesosPyError, shown
+from mesos_py.model.copy_names import TEMPORARY_PREFIX
 from mesos_py.model.sandbox_archive import MAX_DEPTH, Kind, Record, malformed
 
 # Excludes the setuid, setgid and sticky bits.
 _PERMISSIONS: Final = 0o777
+
+
+class Placement:
+    """The treatment of what exists at the destination. This class replaces existing files."""
+
+    def enter(self, path: Path, *, is_new: bool) -> None:
+        """Prepare to write into a folder, which exists by now. Raises MesosPyError to refuse."""
+
+    def install(self, parent: int, temporary: bytes, path: Path) -> None:
+        """Make the complete file or link `temporary`, in the folder `parent`, appear at `path`."""
+        os.replace(temporary, os.fsencode(path.name), src_dir_fd=parent, dst_dir_fd=parent)
 
 
 class Extractor:
@@ -35,11 +47,13 @@ class Extractor:
     def __init__(self, records: Iterator[Record], warn: Callable[[str, str], None]) -> None:
         self._records = records
         self._warn = warn
+        self._placement = Placement()
         self._permissions = _PERMISSIONS & ~umask.current()
         self.root = self._next(Kind.FILE, Kind.DIRECTORY)
 
-    def extract(self, directory: Path, name: str) -> None:
+    def extract(self, directory: Path, name: str, placement: Placement | None = None) -> None:
         """Write the archive as `name` in an existing directory. Raises MesosPyError or OSError."""
+        self._placement = placement or self._placement
         fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
             self._entry(self.root._replace(name=os.fsencode(name)), fd, str(directory / name), 0)
@@ -78,7 +92,7 @@ class Extractor:
                 _check_replaceable(parent, record.name)
                 with _temporary_name(parent) as temporary:
                     os.symlink(record.data, temporary, dir_fd=parent)
-                    os.replace(temporary, record.name, src_dir_fd=parent, dst_dir_fd=parent)
+                    self._placement.install(parent, temporary, Path(path))
             else:
                 target = shown(os.fsdecode(record.data))
                 self._warn(path, f"is a link to {target}, which may be outside the copy")
@@ -96,7 +110,7 @@ class Extractor:
                 if exists:
                     # Sync before replacing a file, or a power loss could destroy both versions.
                     os.fsync(fd)
-            os.replace(temporary, record.name, src_dir_fd=parent, dst_dir_fd=parent)
+            self._placement.install(parent, temporary, Path(path))
 
     def _directory(self, record: Record, parent: int, path: str, depth: int) -> None:
         if depth > MAX_DEPTH:
@@ -113,6 +127,7 @@ class Extractor:
         try:
             if unlock:
                 os.fchmod(fd, wanted | stat.S_IWUSR)
+            self._placement.enter(Path(path), is_new=mode is None)
             kinds = Kind.FILE, Kind.DIRECTORY, Kind.LINK, Kind.MISSING, Kind.END
             while (child := self._next(*kinds)).kind is not Kind.END:
                 name = os.fsdecode(child.name)
@@ -156,7 +171,7 @@ def _check_replaceable(parent: int, name: bytes) -> bool:
 
 @contextlib.contextmanager
 def _temporary_name(parent: int) -> Iterator[bytes]:
-    name = f".mesos-py-cp-{os.urandom(8).hex()}".encode()
+    name = f"{TEMPORARY_PREFIX}{os.urandom(8).hex()}".encode()
     try:
         yield name
     finally:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from mesos_py.cli import history, instances, work
 from mesos_py.errors import Conflict
-from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, is_terminal
-from mesos_py.model.work_names import JOB_FRAMEWORK_ID, TASK_ID, Work, run_prefix
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, is_terminal
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID, TASK_ID, Resolution, Work, run_prefix
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
@@ -28,7 +28,13 @@ class Sweep(NamedTuple):
 
 def find(client: OperatorClient, text: str, framework: str | None) -> Sweep | Task:
     """Return the sweep that `text` names, or else its one task. Raises MesosPyError."""
-    found = instances.lookup(client, text, framework, live=False)
+    return select(client, instances.lookup(client, text, framework, live=False), text, framework)
+
+
+def select(
+    client: OperatorClient, found: Resolution, text: str, framework: str | None
+) -> Sweep | Task:
+    """Return the sweep or the one task of a resolved name. Raises MesosPyError."""
     if found.works:
         return _of_work(client, work.only(found.works, text), text)
     # A deleted job and an earlier run of a job resolve to tasks, whose IDs tell the run.
@@ -38,8 +44,11 @@ def find(client: OperatorClient, text: str, framework: str | None) -> Sweep | Ta
         of_run = _search(client, prefix)
         # NAME.INDEX is the name of one task only.
         is_one = len({each.name for each in of_run}) > 1 and text.rstrip(".") + "." != prefix
-        if not is_one and len(tasks := latest(of_run)) > 1:
+        tasks = latest(of_run)
+        if not is_one and len(tasks) > 1:
             return Sweep(tasks, max(tasks) + 1)
+        if len(found.tasks) == 1 and (index := int(task_id.split(".")[-2])) in tasks:
+            return tasks[index]
     return instances.only_task(client, found, text)
 
 
@@ -72,7 +81,20 @@ def latest(tasks: Iterable[Task]) -> dict[int, Task]:
     for task in sorted(tasks, key=lambda each: (each.launched_time, is_terminal(each.state))):
         if match := TASK_ID.fullmatch(task.task_id.value):
             run, index = runs.setdefault((match[1], match[2]), {}), int(match[3])
-            # If a lost task returns and succeeds, its replacement is killed.
-            if task.state != TASK_KILLED or run.get(index, task).state != TASK_FINISHED:
+            if index not in run or _supersedes(task, run[index]):
                 run[index] = task
     return next(reversed(runs.values()), {})
+
+
+def _supersedes(later: Task, earlier: Task) -> bool:
+    """Return whether an index's results are in the later of two attempts."""
+    # If a lost task returns and succeeds, its replacement is killed.
+    if later.state == TASK_KILLED and earlier.state == TASK_FINISHED:
+        return False
+    return _has_started(later) or not _has_started(earlier)
+
+
+def _has_started(task: Task) -> bool:
+    states = {task.state, *(each.state for each in task.statuses)}
+    has_exited = any(each.HasField("exit_status") for each in task.statuses)
+    return has_exited or not states.isdisjoint((TASK_RUNNING, TASK_FINISHED))

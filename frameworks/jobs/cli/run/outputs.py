@@ -20,8 +20,8 @@ def copy_back(master: str | None, submitted: Submitted, tasks: Tracker, *, quiet
     """Copy the outputs of an ended run, and return the exit code for the copy.
 
     A single task's outputs go where the command would have written them locally, but only if the
-    task succeeded, so that a half-written file replaces no good one. Several instances get a new
-    folder.
+    task succeeded, so that a half-written file replaces no good one. Replaced files are kept as
+    backups. Several instances get a new folder.
     """
     origins = {i: Origin(tasks.framework_id, e.task_id, e.agent_id) for i, e in tasks.last.items()}
     if not origins:
@@ -52,7 +52,7 @@ def _copy(
             (dest / ".gitignore").write_text("*\n")
             copier.copy_each(origins, source, str(dest), is_gang="gang" in job)
         else:
-            copier.copy(origins[0], source, str(dest), only=tuple(job["outputs"]))
+            copier.copy_outputs(origins[0], job["outputs"], dest)
     except (MesosPyError, OSError) as error:
         copier.warn(str(dest), str(error))
     where = f"{os.path.relpath(dest)}/"

@@ -200,7 +200,8 @@ class Tracker:
         if row["outputs_warning"]:
             yield Say(f"warning: {task.title}: {row['outputs_warning']}", important=True)
         if row["state"] == "FINISHED":
-            self.has_success = True
+            # A lost task can return and succeed after its replacement has started.
+            self.has_success, self.last[task.index] = True, task
         else:
             yield from self._explain_ending(task, row)
 

@@ -40,41 +40,51 @@ def command(
       mesos-py cp train:. results   # the whole sandbox
       mesos-py cp 41 results        # the declared outputs and the logs
 
-    The task may have ended. If DEST is a folder, the copy is made inside it, and - writes a file to
-    stdout. Work with several indices is copied to DEST/0, DEST/1 and so on. To send files to a
-    task, use `mesos-py run --upload`.
+    If DEST is a folder, the copy is made inside it, and - writes a file to stdout. Work with
+    several indices is copied to DEST/0, DEST/1 and so on. To send files to a task, use
+    `mesos-py run --upload`.
 
-    Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy, or
-    if an index has not succeeded.
+    A local file with other content is kept as NAME.~1~, unless DEST names that file. A folder with
+    another run's results is refused. Repeat the command to bring a folder up to date.
+
+    Exits with 5 if anything was left out, such as a FIFO or a link that leads out of the copy, if a
+    folder comes from a run that has not ended, or if an index has not succeeded.
     """
-    from mesos_py.cli.copying import sweeps
+    from mesos_py.cli import instances
+    from mesos_py.cli.copying import endings, sweeps
     from mesos_py.cli.copying.copier import Copier, Origin
-    from mesos_py.model.task_states import TASK_FINISHED, is_preempted, short_name
+    from mesos_py.model.task_states import is_terminal
 
     def origin_of(task: Task) -> Origin:
         return Origin(task.framework_id.value, task.task_id.value, task.agent_id.value)
 
-    def check(task: Task | None, path: str) -> None:
-        if task is None:
-            copier.warn(path, "the index has not started, or its task is no longer known")
-        elif any(map(is_preempted, task.statuses)):
-            copier.warn(path, "the task has not succeeded; it was preempted")
-        elif task.state != TASK_FINISHED:
-            copier.warn(path, f"the task has not succeeded; its state is {short_name(task.state)}")
+    def report(path: str, reason: str) -> None:
+        if reason:
+            copier.warn(path, reason)
 
     source, copier = parse_source(remote, dest), Copier(client, "mesos-py cp", quiet=quiet)
-    found = sweeps.find(client, source.task, framework)
+    resolved = instances.lookup(client, source.task, framework, live=False)
+    found = sweeps.select(client, resolved, source.task, framework)
+    run = resolved.works[0] if resolved.works else None
+    # Ask before copying, because a run that ends during the copy may still change its files.
     if not isinstance(found, sweeps.Sweep):
-        copier.copy(origin_of(found), source, dest)
+        unended = endings.why_not_ended(client, run, found)
+        is_folder = copier.copy(origin_of(found), source, dest)
         if source.is_outputs:
-            check(found, dest)
+            report(dest, endings.why_not_succeeded(found) or unended)
+        elif is_folder or is_terminal(found.state):
+            # In contrast, one file of a running task is a request for its present content.
+            report(dest, unended)
         return copier.finish()
     if dest == "-":
         raise sweeps.too_many(found, source.task)
+    unended = endings.why_not_ended(client, run, found.tasks[min(found.tasks)])
     origins = {index: origin_of(task) for index, task in found.tasks.items()}
     copier.copy_each(origins, source, dest, is_gang=found.is_gang)
     for index in range(found.size):
         # The other members of a gang may be stopped when its leader succeeds.
         if not (found.is_gang and index and index in found.tasks):
-            check(found.tasks.get(index), str(Path(dest, str(index))))
+            report(str(Path(dest, str(index))), endings.why_not_succeeded(found.tasks.get(index)))
+    if not copier.code:
+        report(dest, unended)
     return copier.finish()

@@ -9,8 +9,9 @@ from mesos_py.cli.copying import sweeps
 from mesos_py.cli.copying.copier import selected
 from mesos_py.cli.copying.operands import parse_source
 from mesos_py.errors import Unavailable
+from mesos_py.model.copy_names import MARKER
 from mesos_py.model.sandbox_archive import PREFIX, Kind, Record
-from mesos_py.v1.types_pb2 import Task
+from mesos_py.v1.types_pb2 import TASK_FAILED, TASK_FINISHED, TASK_RUNNING, Task
 from tests.unit.mesos_py.cli import fake_master as fake
 
 pytestmark = pytest.mark.long
@@ -27,7 +28,8 @@ def folder(name, *children, mode=0o755):
 
 
 def contents():
-    return {str(path): path.read_text() for path in Path().rglob("*") if path.is_file()}
+    files = filter(Path.is_file, Path().rglob("*"))
+    return {str(path): path.read_text() for path in files if path.name != MARKER}
 
 
 @pytest.fixture
@@ -35,7 +37,7 @@ def cp(master, cli, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("dir").mkdir()
     Path("old").write_text("old")
-    master.tasks.append(fake.task("t"))
+    master.tasks.append(fake.task("t", state=TASK_FINISHED))
     master.chunk = 2**20
 
     def cp(records, dest, source="t:out"):
@@ -62,6 +64,15 @@ TREE = folder(b"", *file(b"f"))
 def test_destination_follows_the_rules_of_cp(cp, records, source, dest, written):
     assert cp(records, dest, source).code == 0
     assert contents() == {"old": "old", written: "new"}
+
+
+@pytest.mark.parametrize(
+    ("state", "records", "code"),
+    [(TASK_RUNNING, TREE, 5), (TASK_RUNNING, file(), 0), (TASK_FAILED, TREE, 0)],
+)
+def test_only_a_folder_of_a_running_task_is_incomplete(cp, master, state, records, code):
+    master.tasks[0].state = state
+    assert cp(records, "new").code == code
 
 
 def test_dash_writes_the_file_to_stdout(cp):
@@ -162,6 +173,21 @@ def test_sweep_takes_each_index_from_its_last_useful_task_in_the_latest_run():
         for at, (name, state) in enumerate(ends.items())
     ]
     assert sweeps.latest(reversed(tasks)) == {0: tasks[2], 1: tasks[5]}
+
+
+@pytest.mark.parametrize(
+    ("statuses", "chosen"),
+    [([], 0), ([{"state": "TASK_RUNNING"}], 1), ([{"exit_status": {}}], 1)],
+)
+def test_attempt_that_never_started_does_not_hide_an_earlier_one(statuses, chosen):
+    tasks = [
+        Task(task_id={"value": f"j.01234567.1.0.{n}"}, state="TASK_FAILED", launched_time=n)
+        for n in range(2)
+    ]
+    tasks[0].statuses.add(state="TASK_RUNNING")
+    for each in statuses:
+        tasks[1].statuses.add(**each)
+    assert sweeps.latest(tasks) == {0: tasks[chosen]}
 
 
 @pytest.mark.parametrize("path", ["", ".", "/tmp/x", "../x", "a/**/b", "out-$N", "a\\b", "a" * 256])

@@ -116,3 +116,8 @@ def test_pyproject_with_a_long_dotted_key_is_refused(tmp_path):
     (tmp_path / "pyproject.toml").write_text("a." * 1000 + "a = 1")
     with pytest.raises(InvalidValue, match=r"pyproject\.toml': is nested more than 64"):
         projects.check("--project", tmp_path)
+
+
+def test_backups_and_markers_of_copies_are_not_sent(tmp_path):
+    names = "a.csv", "a.csv.~1~", "out/b.~12~", "out/.mesos-py-results", ".mesos-py-cp-0a"
+    assert sent(write(tmp_path, dict.fromkeys(names, ""))) == {"a.csv"}

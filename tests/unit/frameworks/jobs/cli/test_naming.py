@@ -8,7 +8,7 @@ import pytest
 from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.client import JobClient
 from mesos_py.cli import instances, work
-from mesos_py.cli.copying import sweeps
+from mesos_py.cli.copying import endings, sweeps
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.operator import OperatorClient
@@ -87,6 +87,19 @@ def test_every_printed_name_selects_the_same_work(lab, cli):
     for text in (*names, lab.alive()[0].task_id):
         for command in ("status", "submissions", "history", "export", "endpoints"):
             assert cli("job", command, text).code == 0
+
+
+def test_files_of_an_ended_task_are_final_only_if_no_attempt_follows(lab):
+    def reason(text):
+        found = instances.lookup(lab.client, text, live=False)
+        return endings.why_not_ended(lab.client, found.works[0], lab.list_tasks()[0])
+
+    lab.start(command="run_s=1 code=1", retries=1000)
+    for text in ("1", "1_0", "sweep", "sweep-1"):
+        assert reason(text) == "the run has not ended"
+    lab.request("POST", "/submissions/1:cancel", {})
+    lab.run_for(60)
+    assert [reason(text) for text in ("1", "1_0", "sweep", "sweep-1")] == [""] * 4
 
 
 def test_sweep_is_read_whole_but_needs_an_index_for_one_live_task(lab):

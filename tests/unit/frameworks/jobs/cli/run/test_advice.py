@@ -21,7 +21,7 @@ def test_missing_script_suggests_project_only_in_a_project(tmp_path, monkeypatch
 
 @pytest.mark.parametrize(("reason", "helps"), [(f"{NOT_WRITTEN}: out", False), ("timed out", True)])
 def test_cp_is_suggested_only_if_it_can_fetch_more(run, monkeypatch, capfdbinary, reason, helps):
-    monkeypatch.setattr(Copier, "copy", lambda self, *_, **__: self.warn("out", reason))
+    monkeypatch.setattr(Copier, "copy_outputs", lambda self, *_, **__: self.warn("out", reason))
     work = run("--output out run_s=1")
     assert work.finish() == 0
     assert copy_back("127.0.0.1:1", work.submitted, work.tracker, quiet=False) == 5
@@ -29,7 +29,7 @@ def test_cp_is_suggested_only_if_it_can_fetch_more(run, monkeypatch, capfdbinary
 
 
 def test_outputs_of_a_failed_run_replace_no_local_file(run, monkeypatch, capfdbinary):
-    monkeypatch.setattr(Copier, "copy", copy := Mock())
+    monkeypatch.setattr(Copier, "copy_outputs", copy := Mock())
     work = run("--output out 'run_s=1 code=1'")
     assert work.finish() == 1
     assert copy_back("127.0.0.1:1", work.submitted, work.tracker, quiet=True) == 5

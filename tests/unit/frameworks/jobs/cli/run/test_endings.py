@@ -297,3 +297,14 @@ def test_attached_run_takes_the_options_of_the_queue(world, run):
     assert second.finish() == 3
     earlier, *later = world.launches()
     assert [each.launched_s > earlier.ended_s for each in later] == [True, True]
+
+
+def test_outputs_come_from_a_lost_task_that_succeeds_and_not_from_its_replacement():
+    tracker = Tracker("train", 1, is_together=False)
+    row = {"index": 0, "agent_id": "a", "host": "h", "ran": True, "outputs_warning": ""}
+    row |= {"delay_s": None, "message": "", "kind": "stopped", "state": "KILLED"}
+    lost = row | {"task": "a", "kind": "lost", "state": "LOST", "delay_s": 0}
+    ended = [lost, row | {"task": "b"}, row | {"task": "a", "kind": "exit", "state": "FINISHED"}]
+    reply = {"next": 3, "framework_id": "f", "forgotten": 0, "task_prefix": "", "ended": ended}
+    tracker.apply(reply, 0.0)
+    assert tracker.last[0].task_id == "a"
