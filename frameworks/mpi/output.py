@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from frameworks.mpi.core.streams import Chunk
-from mesos_py.output.sink import Prefixed, Sink
+from mesos_py.output.lines import Prefixed
+from mesos_py.output.sink import Sink
 
 
 class Output:
@@ -25,7 +26,7 @@ class Output:
             key = stream, text.rank
             if key not in self._lines:
                 self._lines[key] = Prefixed(f"[{text.rank}] ".encode())
-            data = self._lines[key].lines(data)
+            data = self._lines[key].lines(data) + self._lines[key].progress()
         await self._put(stream, data)
 
     async def end(self) -> None:

@@ -209,6 +209,7 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
     # Names in the cluster may not be representable in the terminal's encoding.
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")
+    _buffer_stdout()
     code = run(args)
     # Garbage collection is still paused after --help or --version.
     process.resume_gc()
@@ -263,6 +264,15 @@ def run(args: Sequence[str] | None = None) -> int:
             "traceback)"
         )
         return _fail(error, text, Exit.INTERNAL)
+
+
+def _buffer_stdout() -> None:
+    """Undo PYTHONUNBUFFERED, with which Python silently drops the rest of a partial write."""
+    out = sys.stdout
+    if isinstance(out, io.TextIOWrapper) and isinstance(out.buffer, io.FileIO):
+        sys.stdout = os.fdopen(
+            out.fileno(), "w", buffering=1, encoding=out.encoding, errors=out.errors, closefd=False
+        )
 
 
 def _reopen_closed_streams() -> None:

@@ -13,7 +13,8 @@ from typing import NamedTuple, Protocol
 
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.model.task_output import FILES
-from mesos_py.output.sink import Prefixed, Sink
+from mesos_py.output.lines import Prefixed, paced
+from mesos_py.output.sink import Sink
 
 
 class Gap(NamedTuple):
@@ -130,12 +131,15 @@ class Copies:
     ) -> None:
         if before is not None:
             await asyncio.wait([before])
-        lines = Prefixed(f"{title} | ".encode()) if self._prefix else None
+        lines = Prefixed(f"{title} | ".encode())
+        items = paced(source, lines)
         try:
-            async for data in source:
-                if isinstance(data, Gap):
+            async for data in items:
+                if data is None:
+                    await self._write(name, lines.progress())
+                elif isinstance(data, Gap):
                     self._report(f"{title}: its {name} is incomplete: {data.reason}")
-                elif not await self._write(name, data if lines is None else lines.lines(data)):
+                elif not await self._write(name, lines.lines(data) if self._prefix else data):
                     return
                 # Thousands of waiting logs must not each hold on to their last chunk.
                 del data
@@ -146,9 +150,10 @@ class Copies:
                 report = self._warn if task_id in self._excused else self._report
                 report(f"{title}: the rest of its {name} cannot be read: {why}")
         finally:
+            await items.aclose()
             if isinstance(source, AsyncGenerator):
                 await source.aclose()
-            if lines is not None and not self._cancelled:
+            if not self._cancelled:
                 await self._write(name, lines.end())
 
     async def _write(self, name: str, data: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""Writers for task output, either raw or with a prefix on each line.
+"""The writer of task output to the local stdout and stderr.
 
 Writes run on a thread, so a slow reader such as a pager throttles log reads without blocking the
 connection to the master.
@@ -9,10 +9,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable
-from typing import BinaryIO, Final
-
-# Longer lines are split.
-MAX_LINE: Final = 64 * 1024
+from typing import BinaryIO
 
 
 class Sink:
@@ -56,24 +53,3 @@ def write_all(stream: BinaryIO, data: bytes) -> None:
     while data:
         data = data[stream.write(data) :]
     stream.flush()
-
-
-class Prefixed:
-    """A line buffer that adds a prefix to each line of a stream."""
-
-    def __init__(self, prefix: bytes) -> None:
-        self._prefix = prefix
-        self._rest = b""
-
-    def lines(self, data: bytes) -> bytes:
-        """Buffer `data` and return the completed lines with their prefixes."""
-        whole, newline, self._rest = (self._rest + data).rpartition(b"\n")
-        ready = b""
-        if newline:
-            ready = self._prefix + whole.replace(b"\n", b"\n" + self._prefix) + b"\n"
-        return ready + self.end() if len(self._rest) > MAX_LINE else ready
-
-    def end(self) -> bytes:
-        """Flush an unterminated last line, adding a newline."""
-        rest, self._rest = self._rest, b""
-        return self._prefix + rest + b"\n" if rest else b""

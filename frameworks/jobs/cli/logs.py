@@ -26,6 +26,7 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.logs.printer import Log, Options, Printer, say
 from mesos_py.errors import InvalidValue, NotFound, NotLeader, Unavailable
 from mesos_py.model.work_names import TaskKey, Work
+from mesos_py.output.lines import paced
 from mesos_py.output.multiplexer import Multiplexer
 from mesos_py.output.relay import Relay
 from mesos_py.security.defaults import default_master
@@ -220,9 +221,14 @@ class JobLogs:
 
     async def _stream(self, reader: Multiplexer, log: Log, offset: int) -> None:
         known = self._tasks[log.task.task_id].state == "running"
-        with self._printer.writer(log) as write:
-            async for data in reader.read(*log.task, log.file, known=known, offset=offset):
-                write(data)
+        source = reader.read(*log.task, log.file, known=known, offset=offset)
+        with self._printer.writer(log) as writer:
+            async with contextlib.aclosing(paced(source, writer.lines)) as items:
+                async for data in items:
+                    if data is None:
+                        writer.show_progress()
+                    else:
+                        writer.write(data)
 
     def _new_tasks(self) -> Iterator[list[LogTask]]:
         """Yield the live tasks, then poll the job while it is active and yield its new tasks."""

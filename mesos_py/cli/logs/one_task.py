@@ -14,6 +14,7 @@ from mesos_py.cli.options import open_master
 from mesos_py.errors import NotFound, Unavailable
 from mesos_py.model.task_states import TASK_UNREACHABLE, is_terminal
 from mesos_py.model.work_names import TaskKey
+from mesos_py.output.copies import Gap
 
 if TYPE_CHECKING:
     from mesos_py.operator import LogPart, OperatorClient
@@ -43,10 +44,14 @@ def _follow(printer: Printer, task: Task, logs: list[Log], options: Options) -> 
             # A client tracks the leader without a lock, so each thread has its own.
             with open_master(options.master, options.timeout_s) as client:
                 offset = printer.range_of(client, log)[0]
-                with printer.writer(log) as write:
-                    write_parts(
-                        write, offset, _parts(client, task, log, offset, says=log is logs[0])
-                    )
+                with printer.writer(log) as writer:
+
+                    def write(data: bytes | Gap) -> None:
+                        writer.write(data)
+                        writer.show_progress()
+
+                    parts = _parts(client, task, log, offset, says=log is logs[0])
+                    write_parts(write, offset, parts)
         except Exception as error:
             outcomes.put(error)
         else:

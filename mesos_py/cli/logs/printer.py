@@ -14,10 +14,11 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.logs.ranges import end_of, parts_before, range_of_last_lines
 from mesos_py.cli.output import printable
 from mesos_py.errors import MasterUnreachable, MesosPyError, NotFound, Unavailable
-from mesos_py.model.task_output import describe_gap
+from mesos_py.model.task_output import UNWRITTEN, describe_gap
 from mesos_py.model.work_names import TaskKey
 from mesos_py.output.copies import Gap
-from mesos_py.output.sink import Prefixed, write_all
+from mesos_py.output.lines import Prefixed
+from mesos_py.output.sink import write_all
 
 if TYPE_CHECKING:
     from mesos_py.operator import LogPart, OperatorClient
@@ -48,6 +49,26 @@ class Log(NamedTuple):
     file: str
     sink: Callable[[bytes], object]
     title: str | None
+
+
+class Writer:
+    """A printer of one file's data, which passes its gaps to `report`."""
+
+    def __init__(self, log: Log, report: Callable[[str], None]) -> None:
+        self._log, self._report = log, report
+        self.lines = Prefixed(f"{log.title} | ".encode())
+
+    def write(self, data: bytes | Gap) -> None:
+        log = self._log
+        if isinstance(data, Gap):
+            self._report(f"{log.task.task_id}: {log.file} is incomplete: {data.reason}")
+        else:
+            log.sink(data if log.title is None else self.lines.lines(data))
+
+    def show_progress(self) -> None:
+        """Print the present state of an unfinished progress bar, if it is new."""
+        if self.lines.has_progress:
+            self._log.sink(self.lines.progress())
 
 
 class Printer:
@@ -96,32 +117,26 @@ class Printer:
     def copy(self, client: OperatorClient, log: Log) -> None:
         """Print what a file holds now."""
         offset, end = self.range_of(client, log)
-        with self.writer(log) as write:
+        with self.writer(log) as writer:
             parts = client.read_log(*log.task, log.file, offset=offset)
-            write_parts(write, offset, parts_before(end, parts))
+            write_parts(writer.write, offset, parts_before(end, parts))
 
     @contextlib.contextmanager
-    def writer(self, log: Log) -> Iterator[Callable[[bytes | Gap], None]]:
-        """Yield a function that prints a file's data.
+    def writer(self, log: Log) -> Iterator[Writer]:
+        """Yield the writer of a file's data.
 
         If the `with` block fails to read the file, report the error and continue, unless the
-        printer is strict or the master is unreachable.
+        printer is strict or the master is unreachable. A log that lacks its end is only reported.
         """
-        lines = Prefixed(f"{log.title} | ".encode())
-
-        def write(data: bytes | Gap) -> None:
-            if isinstance(data, Gap):
-                self.report(f"{log.task.task_id}: {log.file} is incomplete: {data.reason}")
-            else:
-                log.sink(data if log.title is None else lines.lines(data))
-
+        writer = Writer(log, self.report)
         try:
-            yield write
+            yield writer
         except MesosPyError as error:
-            if self.is_strict or isinstance(error, MasterUnreachable):
+            is_cut = error.message == UNWRITTEN
+            if (self.is_strict and not is_cut) or isinstance(error, MasterUnreachable):
                 raise
             self.report(f"incomplete: {log.task.task_id}: {error.message}")
-        log.sink(lines.end())
+        log.sink(writer.lines.end())
 
 
 def write_parts(

@@ -9,8 +9,9 @@ if TYPE_CHECKING:
     from mesos_py.model.work_names import TaskKey
     from mesos_py.operator import LogPart, OperatorClient
 
-# Initial size of the window that --tail searches for line breaks. It grows as needed.
+# --tail searches backwards for line breaks, in windows that grow from the first size to the second.
 FIRST_LOOK_BYTES = 64 * 1024
+MAX_LOOK_BYTES = 4 * 1024 * 1024
 
 
 def parts_before(end: int | None, parts: Iterable[LogPart]) -> Iterator[LogPart]:
@@ -32,20 +33,24 @@ def range_of_last_lines(
     client: OperatorClient, task: TaskKey, name: str, lines: int
 ) -> tuple[int, int]:
     """Return the offsets at which a file's last `lines` lines now start and end."""
-    end = end_of(client, task, name)
+    stop = end = end_of(client, task, name)
     window_bytes = FIRST_LOOK_BYTES
-    while True:
-        start = max(0, end - window_bytes)
-        parts = list(client.read_log(*task, name, offset=start, length=end - start or 1))
+    while stop and lines:
+        start = max(0, stop - window_bytes)
+        parts = list(client.read_log(*task, name, offset=start, length=stop - start))
         # Rotation may have discarded the bytes at `start`.
         first = parts[0].offset if parts else start
-        data = b"".join(part.data for part in parts)[: max(0, end - first)]
-        begin = last_lines_begin(data, lines)
-        if begin is not None:
+        data = b"".join(part.data for part in parts)[: max(0, stop - first)]
+        if stop == end:
+            # The file's last newline does not begin a line.
+            data = data.removesuffix(b"\n")
+        if (begin := last_lines_begin(data + b"\n", lines)) is not None:
             return first + begin, end
-        if start == 0 or first > start:
+        if first > start:
             return 0, end
-        window_bytes *= 4
+        lines -= data.count(b"\n")
+        stop, window_bytes = start, min(4 * window_bytes, MAX_LOOK_BYTES)
+    return stop, end
 
 
 def last_lines_begin(data: bytes, lines: int) -> int | None:

@@ -120,7 +120,7 @@ def test_readers_of_an_ended_runs_unwritten_output_fail_until_it_is_written(clus
         assert cluster.cli("job", "wait", "1").code == 0
         for words in readers:
             ended = cluster.cli(*words)
-            assert (ended.code != 0, FULL in ended.err) == (True, True), ended
+            assert (ended.code, FULL in ended.err) == (5, True), ended
 
     for words in readers:
         ended = cluster.cli(*words)

@@ -76,6 +76,29 @@ def test_cp_copies_a_folder_of_an_ended_task(cluster, tmp_path):
     assert (tmp_path / "out/l").read_bytes() == bytes(3 * 2**20)
 
 
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+def test_output_that_fits_only_in_part_is_an_error(cluster, tmp_path, unbuffered):
+    name = f"long{unbuffered}"
+    cluster.cli("run", "--name", name, "seq 1000")
+    variables = environment(cluster.master) | {"PYTHONUNBUFFERED": unbuffered}
+    for words in (["cp", f"{name}:stdout", "-"], ["logs", name], ["tasks", "--all", "--json"]):
+        limited = ["sh", "-c", 'ulimit -f 1; exec "$@" > out', "sh", *MESOS_PY, *words]
+        ended = subprocess.run(
+            limited, cwd=tmp_path, env=variables, capture_output=True, check=False
+        )
+        assert (ended.returncode, b"File too large" in ended.stderr) == (1, True), ended
+
+
+def test_progress_bars_of_several_tasks_appear_while_they_run(cluster, tmp_path, go):
+    run = cluster.start("run", "--name", "bars", "-n", "2", rf"printf '\r50%%'; {go}")
+    assert sorted(run.stdout.readline() for _ in range(2)) == [b"bars.0 | 50%\n", b"bars.1 | 50%\n"]
+    follow = cluster.start("logs", "-f", "bars")
+    assert all(follow.stdout.readline().endswith(b" | 50%\n") for _ in range(2))
+    (tmp_path / "go").touch()
+    for each in (run, follow):
+        assert (each.communicate(timeout=LIMIT_S)[0], each.returncode) == (b"", 0)
+
+
 def test_the_log_of_an_ended_task_can_be_read(cluster):
     cluster.cli("run", "--name", "said", "echo one; echo two; echo err >&2")
     assert cluster.cli("logs", "said").out == b"one\ntwo\n"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from mesos_py.output.lines import last_frames
+
 if TYPE_CHECKING:
     from frameworks.jobs.cli.run.tracker import Tracker
 
@@ -45,5 +47,5 @@ class Bar:
         self._progress.update(self._task, completed=ended, description=", ".join(parts))
 
     def show(self, data: bytes) -> None:
-        text = data.decode(errors="replace")
+        text = last_frames(data).decode(errors="replace")
         self._progress.console.out(text, end="", highlight=False)

@@ -2,7 +2,10 @@
 
 import pytest
 
+from mesos_py.cli.logs import ranges
 from mesos_py.cli.logs.ranges import last_lines_begin
+from mesos_py.errors import Refused
+from mesos_py.model.task_output import UNWRITTEN
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.types_pb2 import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, FrameworkID
@@ -120,6 +123,28 @@ def test_logs_tail_handles_lines_longer_than_the_first_read(written, cli):
 )
 def test_last_lines_begin_returns_the_offset_of_the_last_n_lines(data, lines, at):
     assert last_lines_begin(data, lines) == at
+
+
+@pytest.mark.parametrize("lines", range(1, 7))
+def test_logs_tail_searches_in_bounded_windows(master, written, cli, monkeypatch, lines):
+    monkeypatch.setattr(ranges, "FIRST_LOOK_BYTES", 1)
+    monkeypatch.setattr(ranges, "MAX_LOOK_BYTES", 8)
+    log = [b"first\n", b"\n", b"\r50%" * 20 + b"\n", b"x\n", b"last\n"]
+    written(b"".join(log))
+    assert cli("logs", "job", "--tail", str(lines)).bytes == b"".join(log[-lines:])
+    assert max(read.length for read in master.reads) <= 8
+
+
+@pytest.mark.parametrize(("reason", "code"), [(UNWRITTEN, 5), ("is not a regular file", 1)])
+@pytest.mark.parametrize("words", ["logs job", "cp job:stdout -"])
+def test_log_with_an_unwritten_end_exits_with_5(master, written, cli, words, reason, code):
+    def refuse(_):
+        raise Refused(reason)
+
+    written(b"x")
+    master.files["job-1", "/archive/1/stdout"], master.before_chunk = b"x", refuse
+    ended = cli(*words.split())
+    assert (ended.code, reason in ended.err) == (code, True)
 
 
 def test_logs_rejects_tail_together_with_bytes(cli):

@@ -160,3 +160,19 @@ async def test_no_task_output_is_copied_after_close(world):
     world.logs.grow("a", b"late", END)
     await settled()
     assert world.written == b""
+
+
+async def test_progress_bars_of_several_tasks_appear_at_once_and_then_at_intervals(monkeypatch):
+    monkeypatch.setattr("mesos_py.output.lines.PROGRESS_INTERVAL_S", 3600)
+    world = World(prefix=True)
+    for index, name in enumerate("ab"):
+        world.follow(name, index, name)
+        world.logs.grow(name, b"\r1%")
+    await settled()
+    world.logs.grow("a", b"\r2%", b"\r3%")
+    await settled()
+    assert world.written == b"a | 1%\nb | 1%\n"
+    for name in "ab":
+        world.logs.grow(name, END)
+    await world.copies.finish()
+    assert world.written == b"a | 1%\nb | 1%\na | 2%\ra | 3%\n"
