@@ -71,6 +71,8 @@ class StartRequest(TypedDict):
     probed: NotRequired[bool]
     # Whether a nested container's remaining processes pass to its task instead of being killed.
     keeps_orphans: NotRequired[bool]
+    # Whether the warden keeps a nested container's stdin pipe open until "end_input".
+    holds_input: NotRequired[bool]
 
 
 def for_joining(request: StartRequest, pid: int) -> StartRequest:

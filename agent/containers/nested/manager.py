@@ -365,6 +365,11 @@ class NestedContainers:
             if container.pending:
                 raise _failed(container.names, "stopped before it was started")
             stdio = session.stdio(*request["owner"]) if session is not None else None
+            if session is not None and session.has_input_pipe:
+                # Copy the request, because the reader of leftover output is started from it too.
+                request = request.copy()
+                request["holds_input"] = True
+                session.on_input_end = partial(self._end_input, request["id"])
             starting = self._launcher.nested_processes.start(
                 request, container.names[0], stdio, lambda exit: self._ended(container, exit)
             )
@@ -380,6 +385,10 @@ class NestedContainers:
             if session is not None:
                 session.close_child_fds()
         self._send_pending(container)
+
+    def _end_input(self, warden_id: str) -> None:
+        self._launcher.nested_processes.end_input(warden_id)
+        self._launcher.flush()
 
     def _send_pending(self, container: _Container) -> None:
         """Deliver a signal that was requested during the launch."""

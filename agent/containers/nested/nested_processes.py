@@ -54,6 +54,11 @@ class NestedProcesses:
         if warden_id in self._running:
             self._send(["signal", warden_id, number])
 
+    def end_input(self, warden_id: str) -> None:
+        """Queue the release of a nested container's stdin. The caller must flush the launcher."""
+        if warden_id in self._running:
+            self._send(["end_input", warden_id])
+
     def on_warden_message(self, event: str, warden_id: str, detail: Any) -> None:
         """Handle a warden message. Messages about a previous run's containers are ignored."""
         running = self._running.get(warden_id)

@@ -54,6 +54,8 @@ class Session:
         self._listeners: list[Listener] = []
         # Takes over, and must close, each output pipe that still has a writer at the end.
         self.hand_over: Callable[[int], None] = os.close
+        # Called when the client has sent all of the input.
+        self.on_input_end: Callable[[], None] = lambda: None
         # Resolved by `close`.
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         # The process's ends of the pipes or terminal.
@@ -259,8 +261,14 @@ class Session:
 
     def end_input(self) -> None:
         """Close the stdin pipe. Does nothing on a terminal, where the client must type EOF."""
-        if not self.terminal:
+        if self.has_input_pipe:
             self._close_input()
+            self.on_input_end()
+
+    @property
+    def has_input_pipe(self) -> bool:
+        """Whether stdin is a pipe whose input has not ended."""
+        return not self.terminal and self._input >= 0
 
     def _close_input(self) -> None:
         if self._input >= 0:

@@ -59,6 +59,9 @@ class Probes:
         self._probes: dict[str, Probe] = {}
         # Start requests of containers that have command checks.
         self._bases: dict[str, StartRequest] = {}
+        # A second write end of each session's stdin. Without it, the agent's death would look like
+        # the end of the input, and the command could act on a part of it before it is killed.
+        self._inputs: dict[str, int] = {}
 
     def remember(self, request: StartRequest) -> None:
         """Save a started container's request if probes will need it."""
@@ -120,13 +123,22 @@ class Probes:
                 fd = os.open(path, mode | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC)
                 opened.append(fd)
                 os.set_blocking(fd, True)
+            if stdio and request.get("holds_input"):
+                opened.append(os.open(stdio[0], os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC))
             given = (opened[0], opened[1], opened[2]) if opened else None
             pid = self._spawner.start(request, given, joins=True)
+            if len(opened) > len(modes):
+                self._inputs[request["id"]] = opened.pop()
         finally:
             for fd in opened:
                 os.close(fd)
         self._probes[request["id"]] = Probe(request["id"], container_id, -1, None, nested=True)
         return pid
+
+    def end_input(self, nested_id: str) -> None:
+        """Stop holding a nested container's stdin open."""
+        if (fd := self._inputs.pop(nested_id, None)) is not None:
+            os.close(fd)
 
     def has_nested(self, container_id: str) -> bool:
         """Return whether the container has running nested containers."""
@@ -174,6 +186,7 @@ class Probes:
     def ended(self, probe_id: str) -> tuple[str, str]:
         """Remove an exited probe. Return its output tail and kill reason ("" if not killed)."""
         probe = self._probes.pop(probe_id)
+        self.end_input(probe_id)
         while probe.pipe >= 0:
             before = probe.written
             self.read(probe)

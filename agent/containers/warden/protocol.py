@@ -8,6 +8,7 @@ Agent to warden:
                                              stop a container of any runtime (see ordered_stops)
     ["probe", request, [container, seconds]] run a probe with a timeout
     ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
+    ["end_input", id]                        let a nested container's stdin end (see holds_input)
     ["forget", id]                           drop a result that the agent has checkpointed
     ["on_agent_loss", policy, seconds]       replace the command-line policy (see OnAgentLoss)
     ["end"]                                  kill everything and exit when the socket closes

@@ -312,6 +312,8 @@ class Warden:
             self._probe(cast(StartRequest, message[1]), *message[2])
         elif message[0] == "within":
             self._start_nested(cast(StartRequest, message[1]), *message[2])
+        elif message[0] == "end_input":
+            self._probes.end_input(message[1])
         elif message[0] == "signal":
             self._signal(message[1], message[2])
         elif message[0] == "stop":

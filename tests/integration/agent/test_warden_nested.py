@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import select
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,3 +80,19 @@ def test_nested_container_launch_failure_is_reported(warden, tmp_path):
     assert "not there" in warden.receive("unprobed", "c1..s")
     warden.signal("c1", signal.SIGKILL)
     assert warden.receive("ended", "c1") == signal.SIGKILL
+
+
+def test_session_input_ends_on_request_and_not_when_the_agents_end_closes(warden):
+    warden.start("c1", *sh("exec sleep 600"))
+    warden.receive("started", "c1")
+    reading, writing = os.pipe()
+    with os.fdopen(reading, "rb") as stdin:
+        with os.fdopen(writing, "wb"):
+            request = make("c1..s", *sh("cat"), sandbox=["agents", "A", "runs", "c1"])
+            stdio = [f"/proc/{os.getpid()}/fd/{reading}", os.devnull, os.devnull]
+            warden.send(["within", request | {"holds_input": True}, ["c1", stdio]])
+            warden.receive("probing", "c1..s")
+        # A pipe without a writer would be readable.
+        assert select.select([stdin], [], [], 0)[0] == []
+    warden.send(["end_input", "c1..s"])
+    assert warden.receive("probed", "c1..s")[0] == 0

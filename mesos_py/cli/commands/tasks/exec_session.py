@@ -15,6 +15,7 @@ from mesos_py.base.address import Address
 from mesos_py.errors import (
     Forbidden,
     InvalidValue,
+    MesosPyError,
     Refused,
     TooLarge,
     Unauthenticated,
@@ -93,13 +94,18 @@ class Input:
                 yield ProcessIO(type=ProcessIO.CONTROL, control=control)
 
     def _read(self) -> bytes | None:
-        """Read available input. Return b"" at end of file, or None if the read would block."""
+        """Read available input. Return b"" at end of file, or None if the read would block.
+
+        Raises MesosPyError, which ends the session, so that the command does not see an early end.
+        """
         assert self._fd is not None
         try:
             data = os.read(self._fd, PIECE_BYTES)
         except BlockingIOError:
             return None
-        except OSError:
+        except OSError as error:
+            if not self._terminal and not os.isatty(self._fd):
+                raise MesosPyError(f"cannot read stdin: {error.strerror}") from None
             data = b""  # The terminal was closed.
         if not data:
             self._fd = None

@@ -10,7 +10,7 @@ import pytest
 
 from mesos_py.base.address import Address
 from mesos_py.cli.commands.tasks.exec_session import Asked, Input, talking
-from mesos_py.errors import Refused, Unavailable
+from mesos_py.errors import MesosPyError, Refused, Unavailable
 from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO
 from mesos_py.v1.types_pb2 import CommandInfo, ContainerID, TTYInfo
 from tests.unit.mesos_py.cli.fake_agent import Data, FakeAgent
@@ -207,3 +207,13 @@ async def test_broken_output_pipe_ends_the_exec_session(agent):
         with pytest.raises(BrokenPipeError):
             await at.run(ASKED, Input(None), gone)
     agent.end()
+
+
+async def test_unreadable_stdin_ends_the_session_instead_of_the_input(agent, tmp_path):
+    folder = os.open(tmp_path, os.O_RDONLY)
+    try:
+        with pytest.raises(MesosPyError, match="cannot read stdin: Is a directory"):
+            await run(agent, Input(folder))
+    finally:
+        os.close(folder)
+    assert agent.typed == []
