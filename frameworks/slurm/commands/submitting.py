@@ -18,7 +18,7 @@ from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError, invalid
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host, shells
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, Unavailable
 
 
 def dependencies(client: JobClient, options: Options) -> list[Dependency]:
@@ -109,7 +109,9 @@ class Draft:
                 receipts.append(self._submit(settings, details, **turn))
         except Exception:
             for number in reversed(self.numbers):
-                self.client.cancel(number)
+                # An outage must not hide the first error, which says that jobs may be queued.
+                with contextlib.suppress(Unavailable):
+                    self.client.cancel(number)
             raise
         return receipts[0]
 
@@ -136,6 +138,14 @@ class Draft:
                 raise
             self._drop_mail_option(error)
             return self._submit(settings, details, **controls)
+        except Unavailable as error:
+            if controls.get("dry_run"):
+                raise
+            # The client has already repeated the request, and only the replies may have been lost.
+            raise SlurmError(
+                f"Unable to confirm the submission ({error}); the job may be queued, so check "
+                "with `squeue --me` and `sacct` before you submit it again"
+            ) from None
         self.numbers.append(receipt.number)
         # The user did not choose the grace period. Extra output can confuse Snakemake, which reads
         # stderr together with the job number.

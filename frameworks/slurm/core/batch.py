@@ -159,7 +159,9 @@ def settings(options: Options, allocation: Allocation) -> Variables:
     """Return the launcher's options, and the `SLURM_*` variables that are known at submission."""
     found: Variables = {n: options[n] for n in _FOR_LAUNCHER if n in options}
     step_options.check(options, [])
-    found |= {"open-mode": step_options.open_mode(options), "notice": str(_notice_s(options))}
+    found["notice"] = str(_notice_s(options))
+    if "open-mode" in options:
+        found["open-mode"] = step_options.open_mode(options)
     # A step sees only the GPUs that the job asked for, even if the job has whole nodes.
     most_tasks = -(-allocation.tasks // allocation.nodes)
     found["step-gpus"] = str(gpu_count(options, allocation.nodes, most_tasks))

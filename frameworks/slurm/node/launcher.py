@@ -162,6 +162,9 @@ def _run(task: Variables) -> int:
     settings = environment.unpack(host.read(f"{sandbox}/{environment.SETTINGS_FILE}"))
     hosts, for_steps = [task["HOST"]], Variables()
     os.umask(int(settings["umask"]))
+    # A job that starts again, such as after a preemption, must not erase its earlier output.
+    is_restart = task.get("MESOS_PY_RESTARTS", "0") != "0"
+    settings.setdefault("open-mode", "append" if is_restart else "truncate")
     if settings["SLURM_JOB_NUM_NODES"] != "1":
         from frameworks.slurm.node import gang
 

@@ -103,7 +103,7 @@ def test_array_element_requeues_only_itself(shell):
         scontrol requeue $SLURM_JOB_ID; sleep 600
     fi
     """
-    code = "sbatch -W -a 3,5 --export=NONE --open-mode=append -o out%a -e err job.sh >&2; cat out?"
+    code = "sbatch -W -a 3,5 --export=NONE -o out%a -e err job.sh >&2; cat out?"
     assert shell(code, script) == ["3.0", "3.1", "5.0"]
 
 
