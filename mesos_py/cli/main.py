@@ -248,7 +248,9 @@ def run(args: Sequence[str] | None = None) -> int:
     except MesosPyError as error:
         return _fail(error, error.message, of_error(error))
     except OSError as error:
-        _drop_unwritable_output()
+        from mesos_py.cli.output import drop_unwritable_output
+
+        drop_unwritable_output()
         where = f"{error.filename}: " if error.filename else ""
         return _fail(error, f"{where}{error.strerror or error}", Exit.NEGATIVE)
     except Exception as error:
@@ -274,16 +276,6 @@ def _buffer_stdout() -> None:
         sys.stdout = os.fdopen(
             out.fileno(), "w", buffering=1, encoding=out.encoding, errors=out.errors, closefd=False
         )
-
-
-def _drop_unwritable_output() -> None:
-    """Keep Python from reporting a full stdout again at exit, which would change the exit code."""
-    from mesos_py.cli.output import discard_stdout
-
-    try:
-        sys.stdout.flush()
-    except OSError:
-        discard_stdout()
 
 
 def _reopen_closed_streams() -> None:

@@ -92,6 +92,14 @@ def discard_stdout() -> None:
     os.close(null)
 
 
+def drop_unwritable_output() -> None:
+    """Discard what stdout cannot take, after reporting it, so that the exit does not fail again."""
+    try:
+        sys.stdout.flush()
+    except OSError:
+        discard_stdout()
+
+
 def on_terminal() -> bool:
     return sys.stdout.isatty()
 

@@ -49,7 +49,9 @@ def _stream(name: str) -> BinaryIO:
 
 
 def write_all(stream: BinaryIO, data: bytes) -> None:
-    # With PYTHONUNBUFFERED the stream is raw and may accept only a part.
-    while data:
-        data = data[stream.write(data) :]
+    """Write and flush all of `data`. Raises OSError."""
     stream.flush()
+    # Bypass the buffer, where unwritable bytes would fail again at exit and change the exit code.
+    raw: BinaryIO = getattr(stream, "raw", stream)
+    while data:
+        data = data[raw.write(data) :]
