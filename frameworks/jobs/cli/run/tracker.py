@@ -202,7 +202,8 @@ class Tracker:
 
         yield from self._warn(task, row, now_s)
         if row["state"] == "FINISHED":
-            self.has_success = True
+            # A lost task can return and succeed after its replacement has started.
+            self.has_success, self.last[task.index] = True, task
         else:
             yield from self._explain_ending(task, row)
 
