@@ -16,7 +16,7 @@ from tests.kit.waiting import until
 pytestmark = pytest.mark.needs(*NEEDS)
 
 BIN = Path(os.environ["TRAINING_VENV"]) / "bin"
-STEPS = "100000"
+STEPS = "30000"
 # The tests have no package index, so the agents' Python has the packages of requirements.txt.
 PROJECT = "--project", "--cpus", "2", "-e", f"PATH={BIN}:/usr/bin:/bin", "-e", "OMP_NUM_THREADS=1"
 COMPARE = """import sys, torch

@@ -41,7 +41,7 @@ def select(
     framework_id, task_id = found.tasks[-1]
     prefix = run_prefix(task_id) if JOB_FRAMEWORK_ID.fullmatch(framework_id) else None
     if prefix and framework is None and text != task_id:
-        of_run = _search(client, prefix)
+        of_run = search(client, prefix)
         # NAME.INDEX is the name of one task only.
         is_one = len({each.name for each in of_run}) > 1 and text.rstrip(".") + "." != prefix
         tasks = latest(of_run)
@@ -61,7 +61,7 @@ def too_many(sweep: Sweep, text: str) -> Conflict:
 
 def _of_work(client: OperatorClient, run: Work, text: str) -> Sweep | Task:
     prefix = run.task_prefix + ("" if run.only is None else f"{run.only}.")
-    if not (tasks := latest(_search(client, prefix))):
+    if not (tasks := latest(search(client, prefix))):
         why = "has not started" if run.is_active else "has no known task"
         raise Conflict(f"{text!r} {why}; see `mesos-py job status {run.number or run.job}`")
     if run.only is None and run.instances > 1:
@@ -69,7 +69,8 @@ def _of_work(client: OperatorClient, run: Work, text: str) -> Sweep | Task:
     return tasks[min(tasks)]
 
 
-def _search(client: OperatorClient, prefix: str) -> list[Task]:
+def search(client: OperatorClient, prefix: str) -> list[Task]:
+    """Return the live and ended tasks of a job whose IDs start with `prefix`."""
     ended = history.read(client, TaskQuery(search=prefix), _MAX_TASKS).records
     tasks = client.tasks(search=prefix) + [each.task for each in ended]
     return [each for each in tasks if instances.belongs(each, prefix)]

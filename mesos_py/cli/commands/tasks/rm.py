@@ -57,14 +57,14 @@ def command(client: OperatorClient, *, names: tuple[str, ...]) -> int:
 def _tasks_of(client: OperatorClient, text: str) -> list[Task]:
     """Return all attempts of the ended work that `text` names. Raises MesosPyError."""
     from mesos_py.cli import instances, work
-    from mesos_py.cli.copying.sweeps import _search
+    from mesos_py.cli.copying.sweeps import search
     from mesos_py.model.task_states import is_terminal
 
     found = instances.lookup(client, text, None, live=False)
     if found.works and (run := work.only(found.works, text)).match != "task":
         if run.is_active:
             raise Conflict(f"{text!r} has not ended, and may still need its outputs")
-        return _search(client, run.task_prefix + ("" if run.only is None else f"{run.only}."))
+        return search(client, run.task_prefix + ("" if run.only is None else f"{run.only}."))
     if not is_terminal((task := instances.only_task(client, found, text)).state):
         raise Conflict(f"{text!r} has not ended")
     return [task]
