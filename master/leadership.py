@@ -125,6 +125,7 @@ class Leadership:
         if error.message != self._leader_state.registry_error:
             log.warning("leadership given up", id=info.id, why=error.message)
         self._leader_state.registry_error = error.message
+        self._leader_state.is_disk_full = "disk_full" in error.fields
 
     async def _watch(self, contender: Contender, lease: LeaderLease) -> None:
         """Mirror the election status into the leader lease until leadership is lost."""

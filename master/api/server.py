@@ -23,7 +23,7 @@ from master.jobs.host import JobHost, realm_for
 from master.relay.service import RelayService
 from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
-from mesos_py.errors import Conflict, MesosPyError, NotLeader
+from mesos_py.errors import Conflict, MesosPyError, NotLeader, Unavailable
 from mesos_py.host.open_files import raise_open_file_limit
 from mesos_py.model import job_credentials
 from mesos_py.security.caller import Caller, Login
@@ -57,6 +57,8 @@ class LeaderState:
         self.own_http: Address | None = None
         # The registry error that last kept this master from leading. Cleared once any master leads.
         self.registry_error = ""
+        # Whether a full disk caused `registry_error`.
+        self.is_disk_full = False
         # Adding or removing --zk can leave the previous registry behind, unused. This callback
         # returns a description of that registry, or "" if there is none.
         self.unused_registry: Callable[[], str] = lambda: ""
@@ -89,6 +91,12 @@ class LeaderState:
 
     def not_leader(self) -> NotLeader:
         return NotLeader(None if self.detected is None else str(self.detected))
+
+    def refusal(self) -> NotLeader | Unavailable:
+        """Return the error for a user's call while this master does not lead."""
+        if self.registry_error and self.is_disk_full:
+            return Unavailable("the master's disk is full; it serves again once there is space")
+        return self.not_leader()
 
     def job_login(self, token: str) -> Login:
         """Authenticate a job token. Raises NotLeader on a standby, which has no job tokens."""
@@ -179,7 +187,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         try:
             answer = _LOCAL.get(request.type)
             if answer is None:
-                raise self._leader_state.not_leader()
+                raise self._leader_state.refusal()
             authorize(caller, request)
         except MesosPyError as error:
             await rpc.abort(context, error)
@@ -211,7 +219,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
             # Standbys accept durable uploads too, so that a job's files survive a failover right
             # after submission.
             if self._leader_state.operator is None and not request.durable:
-                raise self._leader_state.not_leader()
+                raise self._leader_state.refusal()
             return await self._uploads.put(request, caller)
 
     async def GetUpload(
@@ -234,7 +242,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         realm = realm_for(self._guard, request.method)
         async with serving(self._guard, context, realm, for_jobs=True) as caller:
             if (jobs := self._leader_state.jobs) is None:
-                raise self._leader_state.not_leader()
+                raise self._leader_state.refusal()
             return await jobs.forward(caller, request)
 
     async def OpenRelay(
@@ -252,7 +260,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         """Authenticate a call that only the leader can serve. Raises NotLeader on a standby."""
         async with serving(self._guard, context, realm) as caller:
             if (operator := self._leader_state.operator) is None:
-                raise self._leader_state.not_leader()
+                raise self._leader_state.refusal()
             yield operator, caller
 
     # --- Calls that a standby answers ------------------------------------------------------------

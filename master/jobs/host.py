@@ -28,6 +28,7 @@ from master.jobs.requests import Requests
 from master.jobs.size_bounds import size_bounds
 from master.jobs.streams import OwnerStreams
 from mesos_py.base.cluster_ids import is_drill
+from mesos_py.base.full_disk import has_room
 from mesos_py.election.base import Backoff
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticated, Unavailable
 from mesos_py.model.job_credentials import PROBE_PATH
@@ -331,7 +332,13 @@ class JobHost:
         if any(_MAY_NEED_A_SIZE.search(each.request.body) for each in message.requests):
             for bound in size_bounds(self._cluster):
                 message.gpu_bounds.add(**bound._asdict())
+        if any(each.request.method != "GET" for each in message.requests):
+            message.disk_full = self._is_disk_full()
         return message
+
+    def _is_disk_full(self) -> bool:
+        directory = self._flags.work_dir
+        return self._flags.zk is None and directory is not None and not has_room(directory)
 
     async def _carry_out(self, output: Output) -> None:
         await self._confirm_lease()

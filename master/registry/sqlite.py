@@ -25,6 +25,7 @@ from master.registry.base import (
     coalesce,
     next_epoch,
 )
+from master.registry.reserve import Reserve
 from mesos_py.base.full_disk import is_disk_full
 from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable, shown
 from mesos_py.telemetry import logs
@@ -59,7 +60,7 @@ class SqliteStorage(Storage):
         """
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="registry")
         try:
-            self._file = self._thread.submit(_File, work_dir / NAME).result()
+            self._file = self._thread.submit(_open_file, work_dir / NAME).result()
         except BaseException:
             self._thread.shutdown()
             raise
@@ -154,12 +155,19 @@ class _Reader:
         return found
 
 
+def _open_file(path: Path) -> _File:
+    try:
+        return _File(path, exclusive=False)
+    except Unavailable:
+        # The disk has no room for the WAL index, which an exclusive connection keeps in memory.
+        return _File(path, exclusive=True)
+
+
 class _File:
     """The blocking implementation of SqliteStorage. Use from a single thread."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, exclusive: bool) -> None:
         self.path = path
-        self._wal = wal.path_of(path)
         self._epoch = 0
         try:
             path.touch(mode=0o600)
@@ -171,9 +179,10 @@ class _File:
             raise _invalid(self.path, f"cannot be opened: {error}") from None
         self._reader = _Reader(path, self._db)
         try:
-            self._open()
+            self._open(exclusive)
             self._reader.contents()
-        except sqlite3.Error as error:
+            self._reserve = Reserve(path, self._db)
+        except (sqlite3.Error, OSError) as error:
             self._db.close()
             self._require_space(error)
             raise _invalid(self.path, f"cannot be used: {error}; {_RECOVERY_HINT}") from None
@@ -181,17 +190,19 @@ class _File:
             self._db.close()
             raise
 
-    def _open(self) -> None:
+    def _open(self, exclusive: bool) -> None:
         db = self._db
         if kind := wal.network_file_system(self.path):
             # Hosts cannot share the memory-mapped WAL index. With exclusive locking, SQLite keeps
             # the index in private memory.
-            db.execute("PRAGMA locking_mode = EXCLUSIVE")
+            exclusive = True
             log.warning(
                 "the registry is on a network file system, whose locks must work across hosts",
                 path=str(self.path),
                 type=kind,
             )
+        if exclusive:
+            db.execute("PRAGMA locking_mode = EXCLUSIVE")
         tables = self._reader.has_tables()
         wal.enable(db)
         db.execute("PRAGMA synchronous = FULL")
@@ -218,6 +229,7 @@ class _File:
             self._db.execute("UPDATE head SET epoch = ?", (epoch,))
             claimed = self._reader.contents()
         self._epoch = epoch
+        self._refill_reserve()
         return claimed
 
     def write(self, operations: Sequence[Operation]) -> None:
@@ -228,6 +240,7 @@ class _File:
                 else:
                     self._db.execute(_PUT, (key, zlib.crc32(value), value))
         self._restart_wal_if_due()
+        self._refill_reserve()
 
     def raise_epoch(self, at_least: int) -> int:
         with self._translate_errors(), self._fenced():
@@ -241,18 +254,30 @@ class _File:
             self._db.execute(f"PRAGMA user_version = {version:d}")
 
     def close(self) -> None:
+        if self._epoch:
+            # SQLite would delete the WAL, whose space the next start needs if the disk is full.
+            # Keep the file, but move its commits into the database.
+            with contextlib.suppress(sqlite3.Error):
+                self._db.setconfig(sqlite3.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE)
+                wal.restart(self._db)
         self._db.close()
+        self._reserve.close()
 
     # --- Helpers ---------------------------------------------------------------------------------
 
     def _restart_wal_if_due(self) -> None:
         try:
-            if self._wal.stat().st_size > wal.MAX_BYTES:
+            if wal.is_due(self.path):
                 wal.restart(self._db)
         except (sqlite3.Error, OSError) as error:
             # No data is lost: the write is durable in the WAL. The next write retries the
             # checkpoint.
             log.warning("cannot checkpoint the registry", path=str(self.path), error=error)
+
+    def _refill_reserve(self) -> None:
+        # This fails while the disk is full. The next write tries again.
+        with contextlib.suppress(sqlite3.Error, OSError):
+            self._reserve.refill()
 
     @contextlib.contextmanager
     def _transaction(self) -> Iterator[None]:
@@ -283,10 +308,11 @@ class _File:
         try:
             yield
         except sqlite3.Error as error:
+            self._require_space(error)
             raise Unavailable(
                 f"registry {self.path}: {error}", path=str(self.path), reason=str(error)
             ) from error
 
     def _require_space(self, error: Exception) -> None:
         if self.path.parent.is_dir() and is_disk_full(error, self.path.parent):
-            raise Unavailable(f"registry {self.path}: the disk is full") from error
+            raise Unavailable(f"registry {self.path}: the disk is full", disk_full=True) from error

@@ -25,9 +25,12 @@ log = logs.get("master.registry")
 
 # About the size at which SQLite would checkpoint by itself.
 MAX_BYTES: Final = 4 * 1024 * 1024
+# The size of the file, which leaves room for the transaction that makes a checkpoint due.
+ALLOCATED_BYTES: Final = 6 * 1024 * 1024
 _STAMPS: Final = re.compile(rb"wal-stamps:([0-9a-f]{32}):([0-9a-f]{32})")
-# The WAL header, a frame header and one page.
-_FIRST_FRAME_BYTES: Final = 32 + 24 + 4096
+_HEADER_BYTES: Final = 32
+# A frame header and one page.
+_FRAME_BYTES: Final = 24 + 4096
 _NETWORK_TYPES: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "gpfs", "beegfs", "fuse.glusterfs"}
 )
@@ -41,7 +44,7 @@ def is_foreign(database: Path) -> bool:
     """Return whether the WAL was written for another database file. Raises OSError."""
     try:
         with path_of(database).open("rb") as file:
-            stamps = _STAMPS.search(file.read(_FIRST_FRAME_BYTES))
+            stamps = _STAMPS.search(file.read(_HEADER_BYTES + _FRAME_BYTES))
     except FileNotFoundError:
         return False
     if stamps is None:
@@ -63,13 +66,21 @@ def set_aside_if_foreign(database: Path) -> None:
 
 
 def enable(db: sqlite3.Connection) -> None:
-    """Enable WAL mode without automatic checkpoints, so that only `restart` checkpoints.
-
-    A restarted WAL is truncated to MAX_BYTES, so a larger file means that a checkpoint is due.
-    """
+    """Enable WAL mode without automatic checkpoints, so that only `restart` checkpoints."""
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA wal_autocheckpoint = 0")
-    db.execute(f"PRAGMA journal_size_limit = {MAX_BYTES}")
+    db.execute(f"PRAGMA journal_size_limit = {ALLOCATED_BYTES}")
+
+
+def is_due(database: Path) -> bool:
+    """Return whether the WAL holds more than MAX_BYTES of current frames. Raises OSError.
+
+    The file's size does not tell, because the file is allocated in advance. A frame is current if
+    it has the same salt as the WAL's header. SQLite changes the salt at each restart.
+    """
+    frame = _HEADER_BYTES + MAX_BYTES // _FRAME_BYTES * _FRAME_BYTES
+    with path_of(database).open("rb", buffering=0) as file:
+        return os.pread(file.fileno(), 8, frame + 8) == os.pread(file.fileno(), 8, 16)
 
 
 def restart(db: sqlite3.Connection) -> None:

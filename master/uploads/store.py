@@ -222,7 +222,10 @@ class UploadStore:
         free = shutil.disk_usage(self._directory or tempfile.gettempdir()).free - MIN_FREE_BYTES
         stored = sum(each.received for each in self._uploads.values())
         if not self._evict(self._uploads, free + stored - size, MAX_STORED, now_s):
-            raise Refused(f"the master's disk has no room for an upload of {format_size(size)}")
+            raise Refused(
+                f"the master's disk is full: it has no room for an upload of {format_size(size)}, "
+                f"because uploads must leave {format_size(MIN_FREE_BYTES)} free for the registry"
+            )
 
     def _exceeded(
         self, keys: list[_Key], size: int, max_open: int, max_stored: int, now_s: float

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import tempfile
 from pathlib import Path
 from typing import Final
 
@@ -21,3 +22,16 @@ def is_disk_full(error: Exception, directory: Path) -> bool:
         disk = os.statvfs(directory)
         return disk.f_bavail * disk.f_frsize < _MIN_FREE_BYTES or disk.f_files > disk.f_favail == 0
     return name == "SQLITE_FULL"
+
+
+def has_room(directory: Path) -> bool:
+    """Return whether this process can still store a little data in `directory`."""
+    try:
+        disk = os.statvfs(directory)
+        if disk.f_bavail * disk.f_frsize < _MIN_FREE_BYTES:
+            # Try it, because root may use blocks that do not count as available.
+            with tempfile.TemporaryFile(dir=directory) as file:
+                os.posix_fallocate(file.fileno(), 0, _MIN_FREE_BYTES)
+    except OSError as error:
+        return not is_disk_full(error, directory)
+    return True

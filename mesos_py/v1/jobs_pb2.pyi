@@ -380,6 +380,7 @@ class Input(_message.Message):
     ONLY_PROXIES_FIELD_NUMBER: _builtins.int
     ABSENT_AGENTS_FIELD_NUMBER: _builtins.int
     NO_LONGER_ABSENT_FIELD_NUMBER: _builtins.int
+    DISK_FULL_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
@@ -388,6 +389,8 @@ class Input(_message.Message):
     """Why no job may launch or kill a task in this round. Usually empty."""
     only_proxies: _builtins.bool
     """Whether all agents serve the addresses of services through proxies."""
+    disk_full: _builtins.bool
+    """Whether the registry's disk is full. Set only in a round with a request that may add work."""
     @_builtins.property
     def start(self) -> Global___Input.Start:
         """Only in the first round."""
@@ -448,10 +451,11 @@ class Input(_message.Message):
         only_proxies: _builtins.bool = ...,
         absent_agents: _abc.Iterable[_builtins.str] | None = ...,
         no_longer_absent: _abc.Iterable[_builtins.str] | None = ...,
+        disk_full: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_agents", b"absent_agents", "accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "no_longer_absent", b"no_longer_absent", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_agents", b"absent_agents", "accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "disk_full", b"disk_full", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "no_longer_absent", b"no_longer_absent", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

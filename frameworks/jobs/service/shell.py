@@ -82,6 +82,7 @@ class Shell:
         self._core.follow_registry(message)
         self._core.follow_agents(message)
         self._core.state.addresses.only_proxies = message.only_proxies
+        self._core.state.is_disk_full = message.disk_full
         rights.set_time_limits(self._core.state, message.time_limits)
         if message.gpu_bounds:
             self._core.state.size_bounds = [

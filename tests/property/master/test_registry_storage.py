@@ -190,8 +190,16 @@ class Image:
         self.taken = False
 
     def _log_size(self) -> int:
+        """Return where the WAL's current frames end. The file is longer than that."""
         log = self.source / f"{NAME}-wal"
-        return log.stat().st_size if log.exists() else 0
+        if not log.exists():
+            return 0
+        end = 32
+        with log.open("rb") as file:
+            salt = file.read(end)[16:24]
+            while salt and file.read(24 + 4096)[8:16] == salt:
+                end += 24 + 4096
+        return end
 
     def statement(self, text: str) -> None:
         self._left -= 1
@@ -206,7 +214,7 @@ class Image:
                 shutil.copy(self.source / f"{NAME}{suffix}", self.directory)
         log = self.directory / f"{NAME}-wal"
         if log.exists():
-            size = log.stat().st_size
+            size = self._log_size()
             with log.open("r+b") as file:
                 file.truncate(max(self._synced, size - self._cut))
 

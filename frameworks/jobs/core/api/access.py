@@ -143,6 +143,7 @@ def require_space(
     pending = pending or {}
     if job.versions and _only_scales_down(job.current, version):
         return
+    require_disk(s)
     if (stable := job.stable) is not None:
         # Until the update is promoted, additional instances run the stable version. Check that
         # version's labels against the new instance count too.
@@ -150,6 +151,15 @@ def require_space(
     promised = sum(pending.values())
     require_bytes(s, job, version, promised + len(store.encode(version)))
     require_framework(s, version, pending)
+
+
+def require_disk(s: State) -> None:
+    """Raise Conflict on a full disk, where the registry's reserve is kept for existing work."""
+    if s.is_disk_full:
+        raise Conflict(
+            "the master's disk is full, so it takes no new work; "
+            "cancel the job that fills the disk, or free space there"
+        )
 
 
 def require_queue_space(s: State, submission: Submission, version: Version) -> None:

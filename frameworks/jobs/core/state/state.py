@@ -122,6 +122,7 @@ class State:
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
         self.absent_agents: set[str] = set()
+        self.is_disk_full = False
         # The job of each task in `Job.abandoned`, or None if the job no longer exists.
         self.abandoned: dict[str, Job | None] = {}
         self.timers: Timers[tuple[str, str]] = Timers()

@@ -13,6 +13,7 @@ from master.core.state import calendar
 from master.core.state.registry import PLAN, SECURITY_POLICY
 from master.plans import parser
 from master.registry import sqlite
+from master.registry.reserve import FREE_BYTES
 from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.security.policy import contents
@@ -168,8 +169,8 @@ async def test_registry_write_on_a_full_disk_fails_without_losing_records(storag
     await storage.write([{"agent/1": b"one"}])
     # Simulate a full disk inside SQLite.
     pragma(storage, "PRAGMA max_page_count = 1")
-    with pytest.raises(Unavailable, match=r"registry\.sqlite: database or disk is full"):
-        await storage.write([{"agent/1": None, "agent/2": b"x" * 100_000}])
+    with pytest.raises(Unavailable, match=r"registry\.sqlite: the disk is full"):
+        await storage.write([{"agent/1": None, "agent/2": b"x" * 2 * FREE_BYTES}])
     pragma(storage, "PRAGMA max_page_count = 100000")
     await storage.write([{"agent/3": b"three"}])
     assert await read(tmp_path) == {"agent/1": b"one", "agent/3": b"three"}

@@ -81,6 +81,7 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     warnings += intake.doubts(document, spec) + proposals.advice(scheduler, version)
     warnings += proposals.volume_obstacles(s, caller, job, version)
     warnings += [FieldWarning(proposals.NOT_DURABLE, "master")] * (not scheduler.durable)
+    access.require_disk(s)
     access.require_framework(s, version)
     access.require_queue_space(s, submission, version)
     if fields.boolean("dry_run", body.get("dry_run", False)):
