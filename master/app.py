@@ -175,7 +175,7 @@ class MasterDaemon:
                 self._info,
                 self._make_contender,
                 self._open_storage,
-                self._make_term,
+                partial(self._make_term, uploads),
             )
             stats = MasterMetrics(leadership, flags.work_dir)
             advertised = mesos_compat.as_texts(flags)
@@ -462,7 +462,7 @@ class MasterDaemon:
     def _current_claim(self) -> bytes:
         return b"" if self._zk_storage is None else self._zk_storage.own_claim
 
-    def _make_term(self, context: TermContext) -> Term:
+    def _make_term(self, uploads: UploadService, context: TermContext) -> Term:
         durable = self._zk is not None or self.flags.work_dir is not None
         term = Term(
             self.flags,
@@ -478,6 +478,7 @@ class MasterDaemon:
             announce_masters=self._issuing.announce_masters if self._issuing else None,
             spawn_jobs=self._spawn_jobs,
         )
+        term.jobs.list_uploads = uploads.names
         elected = self._zk is not None
         term.operator.security_policy.start(self._policy, reset=self._reset_policy, elected=elected)
         self._reset_policy = False

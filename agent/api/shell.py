@@ -50,6 +50,7 @@ from agent.core.state.gpu_state import Reading, Suspect
 from agent.core.state.journal import DURABLE_KINDS, Change
 from agent.core.state.records import Exit, Progress
 from agent.core.tasks.executors import SubscriptionStatus
+from agent.core.tasks import unfit
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
@@ -328,10 +329,19 @@ class Shell:
         executor = self.core.state.containers.get(container_id)
         if message == RESTARTED:
             self._end_launch(container_id, message, host_fault=message)
-        elif never_ran and executor is not None and not executor.killed:
-            self._health.diagnose(partial(self._diagnosed, container_id, message))
-        else:
+        elif not never_ran or executor is None or executor.killed:
             self._end_launch(container_id, message)
+        elif unfit.is_cause(message) and not executor.custom:
+            self._end_unfit(container_id, Exit(None, message, message, is_unfit=True))
+        else:
+            self._health.diagnose(partial(self._diagnosed, container_id, message))
+
+    def _end_unfit(self, container_id: str, exit: Exit) -> None:
+        sandbox = self._sandbox_of(container_id)
+        self._guarded("failure", self.core.on_container_unfit, container_id, exit, self._now())
+        self._notify_nested(container_id, exit)
+        self._sandboxes.discard_files(sandbox)
+        self._sandboxes.ended(sandbox)
 
     def _diagnosed(self, container_id: str, message: str, host_fault: str) -> None:
         self._end_launch(container_id, message, host_fault)
@@ -349,7 +359,10 @@ class Shell:
             self._read_devices()
         sandbox = self._sandbox_of(container_id)
         now = self._now()
-        if sandbox and (warning := self._sandboxes.settle_outputs(sandbox, now.wall_s)):
+        exit = unfit.explain(exit)
+        if exit.is_unfit:
+            self._sandboxes.discard_files(sandbox)
+        elif sandbox and (warning := self._sandboxes.settle_outputs(sandbox, now.wall_s)):
             exit = exit._replace(outputs_warning=warning)
         self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)

@@ -415,6 +415,10 @@ class AgentCore:
         """Handle a container whose main process could not be started."""
         container_events.failed(self.state, container_id, message, now)
 
+    def on_container_unfit(self, container_id: str, exit: Exit, now: Now) -> None:
+        """Handle a command task for which this agent lacks the disk space or the account."""
+        container_events.failed(self.state, container_id, exit.failure, now, exit)
+
     def on_container_ended(self, container_id: str, exit: Exit, now: Now) -> None:
         """Handle the exit of a container's last process."""
         container_events.ended(self.state, container_id, exit, now)

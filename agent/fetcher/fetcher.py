@@ -231,7 +231,8 @@ class Fetcher:
             try:
                 await self._run_job(job, user, destination, None)
             except FetchFailed as failure:
-                if failure.item["source"] is not None and failure.kind in ("checksum", "refused"):
+                is_useless = failure.kind in ("checksum", "refused", "disk")
+                if failure.item["source"] is not None and is_useless:
                     owner = destination.user if failure.item.get("upload") else user.uid
                     self.cache.discard(_key(owner, failure.item))
                 raise

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from agent.core.state.records import Executor
-from agent.os_level import temp_dirs
+from agent.os_level import leftover_files, temp_dirs
 from agent.sandboxes import collector, rotation
 from agent.sandboxes.host import Host
 from agent.sandboxes.logfile import RotationState
@@ -90,6 +92,15 @@ class SandboxManager:
             self._collector.ended(parts)
             self._collector.deletions.remove_temporary(temp_dirs.parts_of(parts[-1]))
             self.on_ended(parts)
+
+    def discard_files(self, parts: tuple[str, ...]) -> None:
+        """Delete all but the logs from the sandbox of a task whose command never started."""
+        if not parts:
+            return
+        with contextlib.suppress(OSError):
+            uid = self._work_dir.joinpath(*parts).lstat().st_uid
+            take = partial(leftover_files.move_to_trash, str(self._work_dir), parts)
+            self._collector.deletions.remove_with(uid, take)
 
     def watch_space(self, host: Host) -> None:
         """Make the garbage collector free disk space whenever `host` reports a shortage."""

@@ -17,3 +17,5 @@ DIRECTORY: Final = "venvs"
 DOWNLOADS: Final = "downloads"
 INTERPRETERS: Final = "python"
 SHARED_LINK: Final = "mesos-py-shared"
+# The set-up step's exit code if the environment does not fit on the disk. It is ENOSPC's number.
+NO_ROOM_CODE: Final = 28

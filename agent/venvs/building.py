@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
+import errno
 import fcntl
 import json
 import os
@@ -24,12 +26,13 @@ _READY: Final = "interpreter"
 # Lists the packages that each task must add to a shared environment.
 _LOCAL: Final = "local-packages.json"
 _MB_PER_DOWNLOAD: Final = 32
+_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
 def main(program: str, cache: Path, container_id: str, snapshot: str = "") -> int:
     """Create `.venv`, and return the exit code. `program` is uv's path."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    root = Path.cwd()
+    root, code = Path.cwd(), 1
     try:
         if (file := dependency_file(root)) is None:
             _say(NO_DEPENDENCIES)
@@ -46,10 +49,11 @@ def main(program: str, cache: Path, container_id: str, snapshot: str = "") -> in
         why = f"the project {error}"
     except OSError as error:
         why = str(error)
+        code = venvs.NO_ROOM_CODE if error.errno in _NO_ROOM else code
     else:
         return 0
     _say(f"cannot build the environment: {why}")
-    return 1
+    return code
 
 
 class _Builder:
@@ -87,7 +91,12 @@ class _Builder:
                     _say("waiting for another task to build the environment")
                     fcntl.flock(lock, fcntl.LOCK_EX)
                 if not self._is_ready():
-                    self._build_shared()
+                    try:
+                        self._build_shared()
+                    except OSError as error:
+                        if error.errno in _NO_ROOM:
+                            self._free_space()
+                        raise
         shared.touch()
         self._uv("venv", "--quiet", "--no-project", "--python", shared, "--prompt", "project", own)
         layers.link(own, shared, self._program)
@@ -122,6 +131,17 @@ class _Builder:
         ctypes.CDLL(None).syncfs(os.open(shared, os.O_RDONLY))
         (shared / _READY).symlink_to((shared / "bin/python").resolve())
         _say(f"built the environment in {time.monotonic() - began_s:.1f} s")
+
+    def _free_space(self) -> None:
+        """Delete an unfinished environment and its downloads, which have filled the disk."""
+        shutil.rmtree(self._shared, ignore_errors=True)
+        # uv leaves the cache alone while another build uses it.
+        argv = [self._program, "cache", "clean", "--quiet"]
+        env = self._variables | {
+            "UV_CACHE_DIR": str(self._shared.parent / venvs.DOWNLOADS),
+            "UV_LOCK_TIMEOUT": "1",
+        }
+        subprocess.run(argv, env=env, stderr=subprocess.DEVNULL, check=False)
 
     def _install_dependencies(self) -> None:
         extras = os.environ.get(keys.EXTRAS, "").replace(",", " ").split()
@@ -163,14 +183,36 @@ class _Builder:
         words += ("-r", "-") if options else ()
         try:
             # The build backend is usually in uv's cache, so a task needs no package index.
-            self._uv(*words, "--offline", text=options, output=subprocess.DEVNULL)
+            self._uv(*words, "--offline", text=options, is_silent=True)
         except subprocess.CalledProcessError:
             self._uv(*words, text=options)
 
-    def _uv(self, *words: str | Path, text: str = "", output: int = 2) -> None:
-        argv, env = [self._program, *words], self._variables
-        subprocess.run(argv, input=text.encode(), stdout=output, stderr=output, env=env, check=True)
+    def _uv(self, *words: str | Path, text: str = "", is_silent: bool = False) -> None:
+        """Run uv. Raises OSError if the disk is full, and CalledProcessError for other failures."""
+        argv, env, full = [self._program, *words], self._variables, 0
+        # uv names a full disk only in its output. On a terminal, let it draw its progress instead.
+        output = 2 if os.isatty(2) and not is_silent else subprocess.PIPE
+        with subprocess.Popen(
+            argv, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT, env=env
+        ) as process:
+            assert process.stdin is not None
+            with contextlib.suppress(BrokenPipeError), process.stdin:
+                process.stdin.write(text.encode())
+            for line in process.stdout or ():
+                full = next((e for e in _NO_ROOM if os.strerror(e).encode() in line), full)
+                if not is_silent:
+                    _write(line)
+        if process.returncode and full:
+            raise OSError(full, os.strerror(full))
+        if process.returncode:
+            raise subprocess.CalledProcessError(process.returncode, argv)
 
 
 def _say(text: str) -> None:
-    sys.stderr.write(f"mesos-py: {text}\n")
+    _write(f"mesos-py: {text}\n".encode(errors="backslashreplace"))
+
+
+def _write(data: bytes) -> None:
+    # A log on the full disk must not change the exit code.
+    with contextlib.suppress(OSError):
+        os.write(2, data)

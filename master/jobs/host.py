@@ -12,7 +12,7 @@ import json
 import random
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -84,6 +84,11 @@ def realm_for(guard: Guard, method: str) -> Realm:
     return next((each for each in launching if each in guard.realms), Realm.OPERATOR)
 
 
+def _may_repeat(request: Request) -> bool:
+    """Return whether a request may run a job again whose uploads the master no longer keeps."""
+    return request.method == "POST" and request.path.endswith(("/requeue", "/start"))
+
+
 class JobHost:
     """The supervisor of the job scheduler process. Use only from the event loop thread.
 
@@ -93,6 +98,7 @@ class JobHost:
         enabled: False with `--jobs off`.
         is_up: Whether the process is running and has loaded its records.
         restarts: The number of times that the process has failed in this term.
+        list_uploads: A function that returns the names of the master's uploads, if it stores any.
     """
 
     def __init__(
@@ -107,6 +113,7 @@ class JobHost:
         self.enabled = flags.jobs == "on"
         self.is_up = False
         self.restarts = 0
+        self.list_uploads: Callable[[], Awaitable[list[str]]] | None = None
         self._flags = flags
         self._guard = guard
         self._spawn = spawn
@@ -293,7 +300,10 @@ class JobHost:
         self._sent_acls = None
         while True:
             await self._confirm_lease()
-            output = await child.exchange(self._next_input())
+            message = self._next_input()
+            if self.list_uploads and any(_may_repeat(each.request) for each in message.requests):
+                message.uploads.CopyFrom(Input.Uploads(names=await self.list_uploads()))
+            output = await child.exchange(message)
             if output.fatal:
                 return output.fatal
             self.is_up = True

@@ -55,6 +55,9 @@ class UploadService:
     async def has(self, user: str, digest: str) -> bool:
         return await self._in_thread(partial(self._store.has, user, digest))
 
+    async def names(self) -> list[str]:
+        return await self._in_thread(self._store.names)
+
     async def received(self, user: str, digest: str) -> int:
         return await self._in_thread(partial(self._store.received, user, digest))
 

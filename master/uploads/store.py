@@ -7,7 +7,6 @@ are durable. They stay pinned (protected from deletion) while the registry refer
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import math
 import os
 import re
@@ -22,7 +21,7 @@ from master.uploads.flags import UploadFlags
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import size_text
 from mesos_py.errors import InvalidValue, NotFound, Refused, shown
-from mesos_py.model.task_input import DIGEST, MAX_CHUNK_BYTES
+from mesos_py.model.task_input import DIGEST, MAX_CHUNK_BYTES, upload_name
 from mesos_py.v1.transfer_pb2 import PutUploadRequest, UploadChunk
 
 # An upload that its client has not renewed for LEASE_S may be evicted to make room. After a further
@@ -52,12 +51,12 @@ type _Key = tuple[str, str]
 
 
 def _key(user: str, digest: str) -> _Key:
-    return hashlib.sha256(user.encode()).hexdigest(), digest
+    return upload_name(user, digest).partition("-")[0], digest
 
 
 def path_of(work_dir: Path, user: str, digest: str) -> Path:
     """Return the file of a durable upload."""
-    return work_dir / DIRECTORY / "-".join(_key(user, digest))
+    return work_dir / DIRECTORY / upload_name(user, digest)
 
 
 class UploadStore:
@@ -170,6 +169,11 @@ class UploadStore:
         """Return whether an upload is complete."""
         upload = self._find(_key(user, digest))
         return upload is not None and upload.received == upload.size
+
+    def names(self) -> list[str]:
+        """Return the `upload_name` of each complete upload."""
+        found = ((key, self._find(key)) for key in list(self._uploads))
+        return ["-".join(key) for key, each in found if each and each.received == each.size]
 
     def open(self, wanted: Iterable[tuple[str, str]]) -> dict[tuple[str, str], IO[bytes]]:
         """Open the complete uploads among the (user, digest) pairs.

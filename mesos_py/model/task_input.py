@@ -30,3 +30,10 @@ def with_data(request: InputRequest, data: bytes) -> InputRequest:
     result = copy.deepcopy(request)
     result.data = data
     return result
+
+
+def upload_name(user: str, digest: str) -> str:
+    """Return the name under which a master stores a user's upload."""
+    import hashlib  # Most importers of this module do not need it, and it is slow to load.
+
+    return f"{hashlib.sha256(user.encode()).hexdigest()}-{digest}"

@@ -28,7 +28,7 @@ from mesos_py.v1 import services_pb2 as mesos__py_dot_v1_dot_services__pb2
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16mesos_py/v1/jobs.proto\x12\x10mesos_py.v1.jobs\x1a\x1amesos_py/v1/registry.proto\x1a\x1amesos_py/v1/security.proto\x1a\x1amesos_py/v1/services.proto\x1a\x17mesos_py/v1/types.proto\"\xa8\x01\n\x07Request\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x33\n\x05query\x18\x03 \x03(\x0b\x32$.mesos_py.v1.jobs.Request.QueryEntry\x12\x0c\n\x04\x62ody\x18\x04 \x01(\x0c\x12\x0e\n\x06\x61\x63\x63\x65pt\x18\x05 \x01(\t\x1a,\n\nQueryEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x92\x01\n\x08Response\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x0c\n\x04\x62ody\x18\x02 \x01(\x0c\x12\x38\n\x07headers\x18\x03 \x03(\x0b\x32\'.mesos_py.v1.jobs.Response.HeadersEntry\x1a.\n\x0cHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xce\x0b\n\x05Input\x12\r\n\x05round\x18\x01 \x01(\x04\x12,\n\x05start\x18\x02 \x01(\x0b\x32\x1d.mesos_py.v1.jobs.Input.Start\x12\x0c\n\x04\x61\x63ls\x18\x03 \x01(\t\x12/\n\x07streams\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Input.Stream\x12\x33\n\x08requests\x18\x05 \x03(\x0b\x32!.mesos_py.v1.jobs.Input.Forwarded\x12\x11\n\tcancelled\x18\x06 \x03(\x04\x12\x0c\n\x04hold\x18\x07 \x01(\t\x12\x31\n\x06rewind\x18\x08 \x01(\x0b\x32!.mesos_py.v1.registry.Restoration\x12\x32\n\x08reported\x18\t \x03(\x0b\x32 .mesos_py.v1.jobs.Input.Reported\x12<\n\x0btime_limits\x18\n \x03(\x0b\x32\'.mesos_py.v1.jobs.Input.TimeLimitsEntry\x12\x34\n\ngpu_bounds\x18\x0b \x03(\x0b\x32 .mesos_py.v1.jobs.Input.GpuBound\x12/\n\x08\x61\x63\x63ounts\x18\x0c \x03(\x0b\x32\x1d.mesos_py.v1.security.Account\x12\x14\n\x0conly_proxies\x18\r \x01(\x08\x12\x15\n\rabsent_agents\x18\x0e \x03(\t\x12\x18\n\x10no_longer_absent\x18\x0f \x03(\t\x12\x12\n\tdisk_full\x18\xa4\x08 \x01(\x08\x1a\x9b\x02\n\x05Start\x12;\n\x07records\x18\x01 \x03(\x0b\x32*.mesos_py.v1.jobs.Input.Start.RecordsEntry\x12\x0f\n\x07\x64urable\x18\x02 \x01(\x08\x12\x11\n\tlog_level\x18\x03 \x01(\t\x12\x12\n\nlog_format\x18\x04 \x01(\t\x12\x1e\n\x16max_kill_grace_seconds\x18\x05 \x01(\x01\x12%\n\x1drevocation_kill_grace_seconds\x18\x06 \x01(\x01\x12\x15\n\rnotifications\x18\x07 \x01(\t\x12\x0f\n\x07\x63opy_id\x18\x08 \x01(\t\x1a.\n\x0cRecordsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x44\n\x06Stream\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x0c\x12\x13\n\x06\x63losed\x18\x03 \x01(\tH\x00\x88\x01\x01\x42\t\n\x07_closed\x1a\xc1\x01\n\tForwarded\x12\n\n\x02id\x18\x01 \x01(\x04\x12*\n\x07request\x18\x02 \x01(\x0b\x32\x19.mesos_py.v1.jobs.Request\x12\x16\n\tprincipal\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x0clogin_method\x18\x04 \x01(\t\x12\x0c\n\x04peer\x18\x05 \x01(\t\x12\x14\n\x0cunrestricted\x18\x06 \x01(\x08\x12\x12\n\x05scope\x18\x07 \x01(\x04H\x01\x88\x01\x01\x42\x0c\n\n_principalB\x08\n\x06_scope\x1ah\n\x08Reported\x12\x1f\n\x04task\x18\x01 \x01(\x0b\x32\x11.mesos_py.v1.Task\x12-\n\tframework\x18\x02 \x01(\x0b\x32\x1a.mesos_py.v1.FrameworkInfo\x12\x0c\n\x04host\x18\x03 \x01(\t\x1aJ\n\x0fTimeLimitsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12&\n\x05value\x18\x02 \x01(\x0b\x32\x17.mesos_py.v1.TimeLimits:\x02\x38\x01\x1a\xad\x01\n\x08GpuBound\x12>\n\x07scalars\x18\x01 \x03(\x0b\x32-.mesos_py.v1.jobs.Input.GpuBound.ScalarsEntry\x12\r\n\x05model\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x14\n\x0cis_guarantee\x18\x04 \x01(\x08\x1a.\n\x0cScalarsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xf8\x04\n\x06Output\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05\x66\x61tal\x18\x02 \x01(\t\x12\r\n\x05\x61udit\x18\x03 \x03(\t\x12.\n\x06writes\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Write\x12/\n\x07replies\x18\x05 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Reply\x12,\n\x05opens\x18\x06 \x03(\x0b\x32\x1d.mesos_py.v1.jobs.Output.Open\x12-\n\x05\x63\x61lls\x18\x07 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Calls\x12\x0e\n\x06\x63loses\x18\x08 \x03(\x04\x12\x13\n\x06wake_s\x18\t \x01(\x01H\x00\x88\x01\x01\x12.\n\x08services\x18\n \x01(\x0b\x32\x1c.mesos_py.v1.services.Update\x1ay\n\x05Write\x12\x34\n\x03put\x18\x01 \x03(\x0b\x32\'.mesos_py.v1.jobs.Output.Write.PutEntry\x12\x0e\n\x06\x64\x65lete\x18\x02 \x03(\t\x1a*\n\x08PutEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x42\n\x05Reply\x12\x0b\n\x03ids\x18\x01 \x03(\x04\x12,\n\x08response\x18\x02 \x01(\x0b\x32\x1a.mesos_py.v1.jobs.Response\x1a<\n\x04Open\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\x16\n\tprincipal\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_principal\x1a&\n\x05\x43\x61lls\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x02 \x01(\x0c\x42\t\n\x07_wake_sb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16mesos_py/v1/jobs.proto\x12\x10mesos_py.v1.jobs\x1a\x1amesos_py/v1/registry.proto\x1a\x1amesos_py/v1/security.proto\x1a\x1amesos_py/v1/services.proto\x1a\x17mesos_py/v1/types.proto\"\xa8\x01\n\x07Request\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x33\n\x05query\x18\x03 \x03(\x0b\x32$.mesos_py.v1.jobs.Request.QueryEntry\x12\x0c\n\x04\x62ody\x18\x04 \x01(\x0c\x12\x0e\n\x06\x61\x63\x63\x65pt\x18\x05 \x01(\t\x1a,\n\nQueryEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x92\x01\n\x08Response\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x0c\n\x04\x62ody\x18\x02 \x01(\x0c\x12\x38\n\x07headers\x18\x03 \x03(\x0b\x32\'.mesos_py.v1.jobs.Response.HeadersEntry\x1a.\n\x0cHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9b\x0c\n\x05Input\x12\r\n\x05round\x18\x01 \x01(\x04\x12,\n\x05start\x18\x02 \x01(\x0b\x32\x1d.mesos_py.v1.jobs.Input.Start\x12\x0c\n\x04\x61\x63ls\x18\x03 \x01(\t\x12/\n\x07streams\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Input.Stream\x12\x33\n\x08requests\x18\x05 \x03(\x0b\x32!.mesos_py.v1.jobs.Input.Forwarded\x12\x11\n\tcancelled\x18\x06 \x03(\x04\x12\x0c\n\x04hold\x18\x07 \x01(\t\x12\x31\n\x06rewind\x18\x08 \x01(\x0b\x32!.mesos_py.v1.registry.Restoration\x12\x32\n\x08reported\x18\t \x03(\x0b\x32 .mesos_py.v1.jobs.Input.Reported\x12<\n\x0btime_limits\x18\n \x03(\x0b\x32\'.mesos_py.v1.jobs.Input.TimeLimitsEntry\x12\x34\n\ngpu_bounds\x18\x0b \x03(\x0b\x32 .mesos_py.v1.jobs.Input.GpuBound\x12/\n\x08\x61\x63\x63ounts\x18\x0c \x03(\x0b\x32\x1d.mesos_py.v1.security.Account\x12\x14\n\x0conly_proxies\x18\r \x01(\x08\x12\x15\n\rabsent_agents\x18\x0e \x03(\t\x12\x18\n\x10no_longer_absent\x18\x0f \x03(\t\x12\x12\n\tdisk_full\x18\xa4\x08 \x01(\x08\x12\x31\n\x07uploads\x18\xa5\x08 \x01(\x0b\x32\x1f.mesos_py.v1.jobs.Input.Uploads\x1a\x9b\x02\n\x05Start\x12;\n\x07records\x18\x01 \x03(\x0b\x32*.mesos_py.v1.jobs.Input.Start.RecordsEntry\x12\x0f\n\x07\x64urable\x18\x02 \x01(\x08\x12\x11\n\tlog_level\x18\x03 \x01(\t\x12\x12\n\nlog_format\x18\x04 \x01(\t\x12\x1e\n\x16max_kill_grace_seconds\x18\x05 \x01(\x01\x12%\n\x1drevocation_kill_grace_seconds\x18\x06 \x01(\x01\x12\x15\n\rnotifications\x18\x07 \x01(\t\x12\x0f\n\x07\x63opy_id\x18\x08 \x01(\t\x1a.\n\x0cRecordsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x44\n\x06Stream\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x0c\x12\x13\n\x06\x63losed\x18\x03 \x01(\tH\x00\x88\x01\x01\x42\t\n\x07_closed\x1a\xc1\x01\n\tForwarded\x12\n\n\x02id\x18\x01 \x01(\x04\x12*\n\x07request\x18\x02 \x01(\x0b\x32\x19.mesos_py.v1.jobs.Request\x12\x16\n\tprincipal\x18\x03 \x01(\tH\x00\x88\x01\x01\x12\x14\n\x0clogin_method\x18\x04 \x01(\t\x12\x0c\n\x04peer\x18\x05 \x01(\t\x12\x14\n\x0cunrestricted\x18\x06 \x01(\x08\x12\x12\n\x05scope\x18\x07 \x01(\x04H\x01\x88\x01\x01\x42\x0c\n\n_principalB\x08\n\x06_scope\x1ah\n\x08Reported\x12\x1f\n\x04task\x18\x01 \x01(\x0b\x32\x11.mesos_py.v1.Task\x12-\n\tframework\x18\x02 \x01(\x0b\x32\x1a.mesos_py.v1.FrameworkInfo\x12\x0c\n\x04host\x18\x03 \x01(\t\x1aJ\n\x0fTimeLimitsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12&\n\x05value\x18\x02 \x01(\x0b\x32\x17.mesos_py.v1.TimeLimits:\x02\x38\x01\x1a\xad\x01\n\x08GpuBound\x12>\n\x07scalars\x18\x01 \x03(\x0b\x32-.mesos_py.v1.jobs.Input.GpuBound.ScalarsEntry\x12\r\n\x05model\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x14\n\x0cis_guarantee\x18\x04 \x01(\x08\x1a.\n\x0cScalarsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a\x18\n\x07Uploads\x12\r\n\x05names\x18\x01 \x03(\t\"\xf8\x04\n\x06Output\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05\x66\x61tal\x18\x02 \x01(\t\x12\r\n\x05\x61udit\x18\x03 \x03(\t\x12.\n\x06writes\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Write\x12/\n\x07replies\x18\x05 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Reply\x12,\n\x05opens\x18\x06 \x03(\x0b\x32\x1d.mesos_py.v1.jobs.Output.Open\x12-\n\x05\x63\x61lls\x18\x07 \x03(\x0b\x32\x1e.mesos_py.v1.jobs.Output.Calls\x12\x0e\n\x06\x63loses\x18\x08 \x03(\x04\x12\x13\n\x06wake_s\x18\t \x01(\x01H\x00\x88\x01\x01\x12.\n\x08services\x18\n \x01(\x0b\x32\x1c.mesos_py.v1.services.Update\x1ay\n\x05Write\x12\x34\n\x03put\x18\x01 \x03(\x0b\x32\'.mesos_py.v1.jobs.Output.Write.PutEntry\x12\x0e\n\x06\x64\x65lete\x18\x02 \x03(\t\x1a*\n\x08PutEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x1a\x42\n\x05Reply\x12\x0b\n\x03ids\x18\x01 \x03(\x04\x12,\n\x08response\x18\x02 \x01(\x0b\x32\x1a.mesos_py.v1.jobs.Response\x1a<\n\x04Open\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\x16\n\tprincipal\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_principal\x1a&\n\x05\x43\x61lls\x12\x0e\n\x06stream\x18\x01 \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x02 \x01(\x0c\x42\t\n\x07_wake_sb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -56,33 +56,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESPONSE_HEADERSENTRY']._serialized_start=425
   _globals['_RESPONSE_HEADERSENTRY']._serialized_end=471
   _globals['_INPUT']._serialized_start=474
-  _globals['_INPUT']._serialized_end=1960
-  _globals['_INPUT_START']._serialized_start=1053
-  _globals['_INPUT_START']._serialized_end=1336
-  _globals['_INPUT_START_RECORDSENTRY']._serialized_start=1290
-  _globals['_INPUT_START_RECORDSENTRY']._serialized_end=1336
-  _globals['_INPUT_STREAM']._serialized_start=1338
-  _globals['_INPUT_STREAM']._serialized_end=1406
-  _globals['_INPUT_FORWARDED']._serialized_start=1409
-  _globals['_INPUT_FORWARDED']._serialized_end=1602
-  _globals['_INPUT_REPORTED']._serialized_start=1604
-  _globals['_INPUT_REPORTED']._serialized_end=1708
-  _globals['_INPUT_TIMELIMITSENTRY']._serialized_start=1710
-  _globals['_INPUT_TIMELIMITSENTRY']._serialized_end=1784
-  _globals['_INPUT_GPUBOUND']._serialized_start=1787
-  _globals['_INPUT_GPUBOUND']._serialized_end=1960
-  _globals['_INPUT_GPUBOUND_SCALARSENTRY']._serialized_start=1914
-  _globals['_INPUT_GPUBOUND_SCALARSENTRY']._serialized_end=1960
-  _globals['_OUTPUT']._serialized_start=1963
-  _globals['_OUTPUT']._serialized_end=2595
-  _globals['_OUTPUT_WRITE']._serialized_start=2293
-  _globals['_OUTPUT_WRITE']._serialized_end=2414
-  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_start=2372
-  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_end=2414
-  _globals['_OUTPUT_REPLY']._serialized_start=2416
-  _globals['_OUTPUT_REPLY']._serialized_end=2482
-  _globals['_OUTPUT_OPEN']._serialized_start=2484
-  _globals['_OUTPUT_OPEN']._serialized_end=2544
-  _globals['_OUTPUT_CALLS']._serialized_start=2546
-  _globals['_OUTPUT_CALLS']._serialized_end=2584
+  _globals['_INPUT']._serialized_end=2037
+  _globals['_INPUT_START']._serialized_start=1104
+  _globals['_INPUT_START']._serialized_end=1387
+  _globals['_INPUT_START_RECORDSENTRY']._serialized_start=1341
+  _globals['_INPUT_START_RECORDSENTRY']._serialized_end=1387
+  _globals['_INPUT_STREAM']._serialized_start=1389
+  _globals['_INPUT_STREAM']._serialized_end=1457
+  _globals['_INPUT_FORWARDED']._serialized_start=1460
+  _globals['_INPUT_FORWARDED']._serialized_end=1653
+  _globals['_INPUT_REPORTED']._serialized_start=1655
+  _globals['_INPUT_REPORTED']._serialized_end=1759
+  _globals['_INPUT_TIMELIMITSENTRY']._serialized_start=1761
+  _globals['_INPUT_TIMELIMITSENTRY']._serialized_end=1835
+  _globals['_INPUT_GPUBOUND']._serialized_start=1838
+  _globals['_INPUT_GPUBOUND']._serialized_end=2011
+  _globals['_INPUT_GPUBOUND_SCALARSENTRY']._serialized_start=1965
+  _globals['_INPUT_GPUBOUND_SCALARSENTRY']._serialized_end=2011
+  _globals['_INPUT_UPLOADS']._serialized_start=2013
+  _globals['_INPUT_UPLOADS']._serialized_end=2037
+  _globals['_OUTPUT']._serialized_start=2040
+  _globals['_OUTPUT']._serialized_end=2672
+  _globals['_OUTPUT_WRITE']._serialized_start=2370
+  _globals['_OUTPUT_WRITE']._serialized_end=2491
+  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_start=2449
+  _globals['_OUTPUT_WRITE_PUTENTRY']._serialized_end=2491
+  _globals['_OUTPUT_REPLY']._serialized_start=2493
+  _globals['_OUTPUT_REPLY']._serialized_end=2559
+  _globals['_OUTPUT_OPEN']._serialized_start=2561
+  _globals['_OUTPUT_OPEN']._serialized_end=2621
+  _globals['_OUTPUT_CALLS']._serialized_start=2623
+  _globals['_OUTPUT_CALLS']._serialized_end=2661
 # @@protoc_insertion_point(module_scope)

@@ -365,6 +365,26 @@ class Input(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Uploads(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAMES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """As from `mesos_py.model.task_input.upload_name`."""
+
+        def __init__(
+            self,
+            *,
+            names: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ROUND_FIELD_NUMBER: _builtins.int
     START_FIELD_NUMBER: _builtins.int
     ACLS_FIELD_NUMBER: _builtins.int
@@ -381,6 +401,7 @@ class Input(_message.Message):
     ABSENT_AGENTS_FIELD_NUMBER: _builtins.int
     NO_LONGER_ABSENT_FIELD_NUMBER: _builtins.int
     DISK_FULL_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Counts from 1."""
     acls: _builtins.str
@@ -433,6 +454,10 @@ class Input(_message.Message):
     def no_longer_absent(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the agents that have connected, or have left the cluster, since the last round."""
 
+    @_builtins.property
+    def uploads(self) -> Global___Input.Uploads:
+        """The master's complete uploads. Set only in a round with a request that may repeat a run."""
+
     def __init__(
         self,
         *,
@@ -452,10 +477,11 @@ class Input(_message.Message):
         absent_agents: _abc.Iterable[_builtins.str] | None = ...,
         no_longer_absent: _abc.Iterable[_builtins.str] | None = ...,
         disk_full: _builtins.bool = ...,
+        uploads: Global___Input.Uploads | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["rewind", b"rewind", "start", b"start", "uploads", b"uploads"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_agents", b"absent_agents", "accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "disk_full", b"disk_full", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "no_longer_absent", b"no_longer_absent", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_agents", b"absent_agents", "accounts", b"accounts", "acls", b"acls", "cancelled", b"cancelled", "disk_full", b"disk_full", "gpu_bounds", b"gpu_bounds", "hold", b"hold", "no_longer_absent", b"no_longer_absent", "only_proxies", b"only_proxies", "reported", b"reported", "requests", b"requests", "rewind", b"rewind", "round", b"round", "start", b"start", "streams", b"streams", "time_limits", b"time_limits", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3237,6 +3237,7 @@ class TaskStatus(_message.Message):
     LIMITATION_FIELD_NUMBER: _builtins.int
     EXIT_STATUS_FIELD_NUMBER: _builtins.int
     NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
+    AGENT_UNFIT_FIELD_NUMBER: _builtins.int
     PAUSE_FIELD_NUMBER: _builtins.int
     EXTRA_SECONDS_FIELD_NUMBER: _builtins.int
     EXTENDED_LIMIT_SECONDS_FIELD_NUMBER: _builtins.int
@@ -3264,6 +3265,10 @@ class TaskStatus(_message.Message):
     """Set in a reconciliation answer if the agent is registered but does not have the task. Without
     PARTITION_AWARE, the state is TASK_LOST both for this and for a lost agent. Also set when an
     unhealthy agent returns a launch that it did not start.
+    """
+    agent_unfit: _builtins.bool
+    """With TASK_FAILED: set if the command never started, because this agent lacks the disk space or
+    the Unix account for the task. Another agent may be able to run it.
     """
     extra_seconds: _builtins.float
     """In TASK_RUNNING: the time that the agent adds to the limit of a task on borrowed CPUs."""
@@ -3342,6 +3347,7 @@ class TaskStatus(_message.Message):
         limitation: Global___TaskResourceLimitation | None = ...,
         exit_status: Global___TaskStatus.ExitStatus | None = ...,
         not_on_agent: _builtins.bool | None = ...,
+        agent_unfit: _builtins.bool | None = ...,
         pause: Global___TaskPause | None = ...,
         extra_seconds: _builtins.float | None = ...,
         extended_limit_seconds: _builtins.float | None = ...,
@@ -3357,10 +3363,12 @@ class TaskStatus(_message.Message):
         failed_probes: _builtins.int | None = ...,
         sidecar_down: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_outputs_warning", b"_outputs_warning", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "not_on_agent", b"not_on_agent", "outputs_warning", b"outputs_warning", "pause", b"pause", "reason", b"reason", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__agent_unfit: _TypeAlias = _typing.Literal["agent_unfit"]  # noqa: Y015
+    _WhichOneofArgType__agent_unfit: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit"]  # noqa: Y015
     _WhichOneofReturnType__blocking_since_time: _TypeAlias = _typing.Literal["blocking_since_time"]  # noqa: Y015
     _WhichOneofArgType__blocking_since_time: _TypeAlias = _typing.Literal["_blocking_since_time", b"_blocking_since_time"]  # noqa: Y015
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
@@ -3399,6 +3407,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__wait_reason: _TypeAlias = _typing.Literal["_wait_reason", b"_wait_reason"]  # noqa: Y015
     _WhichOneofReturnType__warning: _TypeAlias = _typing.Literal["warning"]  # noqa: Y015
     _WhichOneofArgType__warning: _TypeAlias = _typing.Literal["_warning", b"_warning"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__agent_unfit) -> _WhichOneofReturnType__agent_unfit | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__blocking_since_time) -> _WhichOneofReturnType__blocking_since_time | None: ...
     @_typing.overload

@@ -65,6 +65,8 @@ class Exit(NamedTuple):
     used: Consumption = UNMEASURED
     gpu_use: GpuUse | None = None
     outputs_warning: str = ""
+    # Whether the command never started because of this agent; see `agent.core.tasks.unfit`.
+    is_unfit: bool = False
 
     @property
     def signal(self) -> int | None:
@@ -85,6 +87,8 @@ class Exit(NamedTuple):
         fill_usage(status.total_usage, self)
         if self.outputs_warning:
             status.outputs_warning = self.outputs_warning
+        if self.is_unfit:
+            status.agent_unfit = True
         if self.status is None:
             return
         if self.signal is not None:

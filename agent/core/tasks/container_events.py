@@ -80,7 +80,7 @@ def progressed(s: AgentState, container_id: str, progress: Progress, now: Now) -
             launch_waits.on_timer(s, executor, now, is_urgent=True)
 
 
-def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:
+def failed(s: AgentState, container_id: str, message: str, now: Now, exit: Exit | None = None) -> None:
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("unknown container failed to start", container=container_id)
@@ -88,7 +88,7 @@ def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:
     if executor.custom:
         executors.failed(s, executor, message, now)
     else:
-        command_tasks.failed(s, executor, message, now)
+        command_tasks.failed(s, executor, message, now, exit)
     s.counters.launches_failed += 1
     s.forget(executor, now)
     emit_stop_if_idle(s)

@@ -17,7 +17,7 @@ from frameworks.jobs.core.control import (
     vacancies,
 )
 from frameworks.jobs.core.control.rollout import is_movable
-from frameworks.jobs.core.placement import homes, volumes
+from frameworks.jobs.core.placement import homes, unfit, volumes
 from frameworks.jobs.core.placement.demand import precedence
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state import results
@@ -129,6 +129,7 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     else:
         attempt.lost_s = 0.0
         if status.state == states.TASK_RUNNING and not attempt.ran:
+            unfit.on_running(job, attempt)
             attempt.ran, attempt.deadline_s = True, runs.deadline_s(s, job, attempt)
             attempt.deadline_s = attempt.deadline_s and attempt.deadline_s + status.extra_seconds
         if attempt.ran and status.extended_limit_seconds > attempt.extended_s:
@@ -223,7 +224,7 @@ def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
     if attempt.is_revoked and states.is_preempted(status):
         attempt.stopping = ""  # Show the master's message, which names the preemptor.
-    reported, status = status, _with_cause(s, attempt, status)
+    reported, status = status, unfit.on_end(s, job, attempt, _with_cause(s, attempt, status))
     is_dropped = status.state == states.TASK_DROPPED and not outcomes.is_handed_back(status)
     if is_dropped and (problem := volumes.creation_failure(s, job, attempt)):
         # Count a failed volume creation as a task failure, so that retries back off. Each failed

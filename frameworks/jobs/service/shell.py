@@ -83,6 +83,8 @@ class Shell:
         self._core.follow_agents(message)
         self._core.state.addresses.only_proxies = message.only_proxies
         self._core.state.is_disk_full = message.disk_full
+        has_uploads = message.HasField("uploads")
+        self._core.state.stored_uploads = set(message.uploads.names) if has_uploads else None
         rights.set_time_limits(self._core.state, message.time_limits)
         if message.gpu_bounds:
             self._core.state.size_bounds = [

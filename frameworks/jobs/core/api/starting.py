@@ -20,6 +20,7 @@ from frameworks.jobs.core.state.store import encode
 from frameworks.jobs.core.submissions import reruns
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.model.task_input import upload_name
 from mesos_py.security.caller import Caller
 
 MAX_RUN_ENV_BYTES: Final = 4096
@@ -57,6 +58,7 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     elif _FIELD in body:
         time_s = _parse_time(s, job, body[_FIELD])
     _check_run(s, job, env)
+    _require_uploads(s, job)
     if job.stopped:
         changes.resume_job(s, caller, job)
     is_other_night = time_s not in (None, job.last_run and job.last_run.scheduled_s)
@@ -92,6 +94,7 @@ def _rerun_failed(s: State, caller: Caller, job: Job) -> Outcome:
 def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
     """Validate and queue a rerun of the ended indices in the index set `chosen`."""
     reruns.check(job, run, chosen)
+    _require_uploads(s, job)
     if job.is_over and not job.is_as_submitted:
         access.require_bytes(s, job, job.current, 0)
     if run.submission is not None and run.submission.end_s is not None:
@@ -99,6 +102,16 @@ def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
     reruns.rerun(s, job, run, chosen)
     if job.stopped:
         changes.resume_job(s, caller, job)
+
+
+def _require_uploads(s: State, job: Job) -> None:
+    """Raise Conflict if the master has deleted the files of a job that had ended."""
+    # Pinned uploads are never deleted, and a master that lacks one copies it from another master.
+    if s.stored_uploads is None or job.pins:
+        return
+    version = job.current
+    if any(upload_name(version.user, each) not in s.stored_uploads for each in version.uploads):
+        raise Conflict(f"job {job.name!r}: the master has deleted its uploaded files; submit it again")
 
 
 def _continue(s: State, job: Job, held: list[Run]) -> Outcome:

@@ -21,7 +21,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks
-from frameworks.jobs.core.placement import demand, gangs, homes, members, volumes
+from frameworks.jobs.core.placement import demand, gangs, homes, members, unfit, volumes
 from frameworks.jobs.core.placement.placer import Claim, Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
@@ -70,6 +70,7 @@ def place(s: State, job: Job) -> None:
             continue
         if returns.is_expected(s, job, room):
             continue
+        unfit.review(s, job, want, room)
         if want.run is not None and not want.is_gang:
             _steer_retries(s, job, want, want.run, room)
             members.keep_in_group(want, want.run, room)

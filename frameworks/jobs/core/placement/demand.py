@@ -111,7 +111,7 @@ def declare(s: State, framework: Framework) -> None:
             if room is None or want.version.account != framework.account or want.version.denial:
                 continue
             items += _ITEMS_PER_WANT
-            if _runs_anywhere(framework, want):
+            if _runs_anywhere(framework, job, want):
                 # If the task has an image, schedule a later update of its `Need`. An agent that
                 # cannot run the image may join, and must then be excluded.
                 names_agents |= has_image(want.version.spec.task.container)
@@ -147,7 +147,7 @@ def _is_one_sweep(framework: Framework, held: list[Need], waiting: list[Need]) -
     return (
         job.type == BATCH
         and not need.gang
-        and all(_runs_anywhere(framework, want) for want in job.wants)
+        and all(_runs_anywhere(framework, job, want) for want in job.wants)
         and all(each.resources == need.resources for each in held)
         and all(each is job for each in framework.tasks.values())
     )
@@ -291,9 +291,9 @@ def _is_confined(framework: Framework, task: TaskSpec) -> bool:
     )
 
 
-def _runs_anywhere(framework: Framework, want: Want) -> bool:
+def _runs_anywhere(framework: Framework, job: Job, want: Want) -> bool:
     task = want.version.spec.task
-    if task.ports or _is_confined(framework, task):
+    if task.ports or job.unfit or _is_confined(framework, task):
         return False
     return want.is_gang or all(each[1:] == _ANY_SLOT[1:] for each in want.slots)
 

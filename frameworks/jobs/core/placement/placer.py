@@ -228,6 +228,8 @@ class Placer:
         """
         if reason := self._room.exclusion(self._task, agent):
             return reason
+        if (unfit := self._job.unfit.get(agent.id)) and unfit.is_avoided:
+            return unfit.cause
         if rules := self._task.rules:
             attributes = self._room.attributes(agent)
             for key, limit in rules.max_per.items():

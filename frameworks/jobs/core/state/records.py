@@ -512,6 +512,16 @@ class Update:
             self.message = message
 
 
+@dataclass(slots=True)
+class Unfit:
+    """An agent that lacked the disk space or the account for a job; see `placement.unfit`."""
+
+    cause: str
+    since_s: float
+    is_avoided: bool = True
+    is_last_resort: bool = False
+
+
 class Slot(NamedTuple):
     """An instance to place, with placement constraints in addition to the job's rules."""
 
@@ -629,6 +639,8 @@ class Job:
     # The time of the latest failure on each agent, so that placement can prefer other agents.
     # Covers gang members, and service instances that failed before becoming stable.
     suspects: dict[str, float] = field(default_factory=dict, init=False)
+    # By agent ID, with the latest failure last.
+    unfit: dict[str, Unfit] = field(default_factory=dict, init=False)
     pace: Pace = field(default_factory=Pace, init=False)
     pins: frozenset[str] = field(default=frozenset(), init=False)
     # The cached digest and list of endpoints.

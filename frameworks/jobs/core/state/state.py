@@ -123,6 +123,8 @@ class State:
         self.frameworks: dict[str, Framework] = {}
         self.absent_agents: set[str] = set()
         self.is_disk_full = False
+        # The names of the master's uploads, if the master has listed them for this round.
+        self.stored_uploads: set[str] | None = None
         # The job of each task in `Job.abandoned`, or None if the job no longer exists.
         self.abandoned: dict[str, Job | None] = {}
         self.timers: Timers[tuple[str, str]] = Timers()

@@ -50,9 +50,9 @@ def _is_committing(s: State, job: Job) -> bool:
 def _shape(job: Job, want: Want) -> Hashable:
     """Return a queue key, which is equal for jobs with the same scheduling requirements."""
     spec, task = want.version.spec, want.version.spec.task
-    if task.volumes or task.rules.max_per:
-        # This job may be blocked by its own tasks or volume while similar jobs could start, so give
-        # the job its own queue.
+    if task.volumes or task.rules.max_per or job.unfit:
+        # This job may be blocked by its own tasks, volume or failures while similar jobs could
+        # start, so give the job its own queue.
         return job.id
     rules = tuple(task.rules.require.items()), tuple(task.rules.avoid.items()), task.rules.gpu_model
     gang = task.start_gang and (task.start_gang, len(want))
