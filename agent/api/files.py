@@ -31,7 +31,7 @@ from agent.core.state.records import TASKS, SandboxLocation
 from agent.os_level import sandbox
 from agent.sandboxes import outputs
 from agent.sandboxes.listing import list_directory
-from agent.sandboxes.logfile import LogFile, RotationState
+from agent.sandboxes.logfile import ALTERED, LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
@@ -236,6 +236,8 @@ class FileService(AgentFilesServicer):
                     yield chunk
                 if is_cut and not 0 < request.length <= end - at:
                     raise Refused(unwritten_output.REASON)
+                if not 0 < request.length <= end - at and await asyncio.to_thread(file.is_altered):
+                    raise Refused(ALTERED)
             finally:
                 file.close()
             return
@@ -333,6 +335,8 @@ class FileService(AgentFilesServicer):
                                 return
                     if is_cut:
                         raise Refused(unwritten_output.REASON)
+                    if ended and await asyncio.to_thread(file.is_altered):
+                        raise Refused(ALTERED)
                     if ended:
                         return
                     await _wait_for_change(changed, POLL_INTERVAL_S)

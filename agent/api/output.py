@@ -16,7 +16,7 @@ from agent.api import unwritten_output
 from agent.api.access.sandboxes import MayRead, SandboxDenied
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
-from agent.sandboxes.logfile import LogFile, part_name
+from agent.sandboxes.logfile import ALTERED, LogFile, expected_length, part_name
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
@@ -157,7 +157,7 @@ class OutputReader:
     def _read_one(self, cursor: _Cursor, limit: int) -> OutputResponse.Chunk | None:
         """Read the next chunk, or return None if a running task has written nothing new."""
         # Check before reading, because the missing output may be written meanwhile.
-        is_unwritten = self._is_unwritten(cursor)
+        is_unwritten = cursor.ended and self._is_unwritten(cursor)
         if not is_unwritten and self._unchanged(cursor):
             return OutputResponse.Chunk(offset=cursor.offset, last=True) if cursor.ended else None
         try:
@@ -180,6 +180,8 @@ class OutputReader:
                 chunk.error = unwritten_output.REASON
             elif chunk.last and file.lossy:
                 chunk.error = "rotation truncated the file while the task was writing to it"
+            elif chunk.last and file.is_altered():
+                chunk.error = ALTERED
         return chunk if data or cursor.ended or at != cursor.offset else None
 
     def _unchanged(self, cursor: _Cursor) -> bool:
@@ -192,6 +194,8 @@ class OutputReader:
         try:
             size = os.lstat(path).st_size
         except OSError:
+            return False
+        if cursor.ended and expected_length(path) is not None:
             return False
         return size == cursor.offset and not os.path.lexists(part_name(path, 1))
 

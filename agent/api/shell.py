@@ -15,6 +15,7 @@ from agent.api.files import FileService
 from agent.api.master_link import MasterLink
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
+from agent.containers import unfit
 from agent.containers.nested.manager import NestedContainers
 from agent.containers.router import Containerizer, send_signal
 from agent.core.agent import AgentCore
@@ -50,7 +51,6 @@ from agent.core.state.gpu_state import Reading, Suspect
 from agent.core.state.journal import DURABLE_KINDS, Change
 from agent.core.state.records import Exit, Progress
 from agent.core.tasks.executors import SubscriptionStatus
-from agent.core.tasks import unfit
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
@@ -98,6 +98,8 @@ class Sandboxes(Protocol):
     """The part of the sandbox manager that the shell uses."""
 
     def declare_outputs(self, container_id: str, patterns: Sequence[str]) -> None: ...
+
+    def discard_files(self, parts: tuple[str, ...]) -> None: ...
 
     def settle_outputs(self, parts: tuple[str, ...], now_wall_s: float) -> str: ...
 

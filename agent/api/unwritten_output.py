@@ -1,4 +1,4 @@
-"""Detection of logs that still lack a part of an ended task's output, because the disk is full.
+"""Detection of logs that still lack a part of a task's output, because the disk is full.
 
 The task's end is not held back for that output. Only an ended task's sandbox can be collected, so
 a task that had filled the disk itself would wait forever. Readers of its logs get an error instead.
@@ -20,10 +20,14 @@ _RETRIES: Final = 8
 
 
 def is_unwritten(work_dir: str, location: SandboxLocation | None, name: str) -> bool:
-    """Return whether a task has ended, but its log `name` is not complete yet."""
-    if location is None or not location.ended:
+    """Return whether some of a task's output waits to be written to its log `name`."""
+    if location is None or not location.sandbox:
         return False
-    return os.access(f"{work_dir}/{log_pipes.path_of(location.sandbox[-1], name)}", os.F_OK)
+    try:
+        pipe = os.lstat(f"{work_dir}/{log_pipes.path_of(location.sandbox[-1], name)}")
+    except OSError:
+        return False
+    return location.ended or bool(pipe.st_mode & log_pipes.STALLED)
 
 
 async def wait_briefly(is_waiting: Callable[[], bool]) -> bool:

@@ -6,7 +6,8 @@ file, and a write fails while the disk is full. Neither happens to a pipe.
 The pipes have names, in WORK_DIR/pipes, so that the agent can take over the copying if the warden
 dies. A task holds its pipes open for reading too. It therefore never gets SIGPIPE, and only waits
 while no process copies. A pipe is removed when all its data is in the log, which is how the agent
-knows that the log is complete.
+knows that the log is complete. While its log cannot be written, a pipe has the mode bit STALLED,
+because changing a mode needs no disk space.
 
 The warden imports this module, so its imports must stay small.
 """
@@ -14,11 +15,13 @@ The warden imports this module, so its imports must stay small.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import resource
 import select
+import stat
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from agent.os_level import sandbox
@@ -28,6 +31,10 @@ DIRECTORY: Final = "pipes"
 # How much of each stream waits in memory while its log cannot be written. Then the task waits.
 MAX_UNWRITTEN_BYTES: Final = 4 << 20
 RETRY_S: Final = 0.25
+STALLED: Final = stat.S_ISVTX
+# An extended attribute with the number of bytes that a finished log should have, including its
+# rotated parts. It is set if the file has another size.
+LENGTH: Final = "user.mesos_py.length"
 _READ_BYTES: Final = 65536
 # Enough to empty the kernel's buffer, but finite if a leftover process keeps writing.
 _LAST_READS: Final = 256
@@ -57,12 +64,15 @@ def is_output_filter(pid: int) -> bool:
 class _Stream:
     """A pipe, the log that it is copied to, and the data that is between the two."""
 
-    __slots__ = ("container_id", "has_ended", "log", "path", "pipe", "unwritten")
-
-    def __init__(self, container_id: str, path: str, pipe: int, log: int) -> None:
+    def __init__(
+        self, container_id: str, where: Sequence[str], path: str, pipe: int, log: int
+    ) -> None:
         self.container_id, self.path, self.pipe, self.log = container_id, path, pipe, log
+        self.where = where
         self.unwritten = bytearray()
-        self.has_ended = False
+        self.has_ended = self.has_output = False
+        # The length of the whole log, or None if another process has written its beginning.
+        self.length: int | None = None
 
     def read(self) -> bool:
         """Read from the pipe once, and return whether there was any data."""
@@ -74,23 +84,51 @@ class _Stream:
 
     def write(self) -> None:
         """Append all unwritten data to the log. Raises OSError, and keeps what is left."""
-        # A deleted log has no reader, and would fill the disk unseen.
-        if self.unwritten and not os.fstat(self.log).st_nlink:
-            self.unwritten.clear()
         while self.unwritten:
-            del self.unwritten[: os.write(self.log, self.unwritten)]
+            count = os.write(self.log, self.unwritten)
+            del self.unwritten[:count]
+            self.has_output = True
+            if self.length is not None:
+                self.length += count
+
+    def replace_log(self, log: int) -> None:
+        """Continue in a new file, and start it with the deleted log's content if that is small."""
+        with (
+            contextlib.suppress(OSError),
+            open(f"/proc/self/fd/{self.log}", "rb") as old,  # noqa: PTH123
+        ):
+            size = os.fstat(old.fileno()).st_size
+            if size <= MAX_UNWRITTEN_BYTES:
+                self.unwritten[:0] = old.read(size)
+                if self.length is not None:
+                    self.length -= size
+        os.close(self.log)
+        self.log = log
+
+    def record_length(self) -> None:
+        """Let readers detect that the task has truncated the log or has written to it directly."""
+        if self.has_output and self.length not in (None, os.fstat(self.log).st_size):
+            with contextlib.suppress(OSError):  # Extended attributes may be unsupported.
+                os.setxattr(self.log, LENGTH, f"{self.length}".encode())
+
+
+def _set_stalled(stream: _Stream, is_stalled: bool) -> None:
+    with contextlib.suppress(OSError):
+        os.fchmod(stream.pipe, 0o600 | (STALLED if is_stalled else 0))
 
 
 class LogPipes:
     """Copies containers' output from their pipes to their logs.
 
-    Call `copy` whenever `fileno()` is readable.
+    Call `copy` whenever `fileno()` is readable. `on_stall` gets the ID of a running container whose
+    log has become unwritable.
 
     Attributes:
         earlier_file_limit: The process's limit on open files, if the pipes needed a higher one.
     """
 
-    def __init__(self, work_dir: str) -> None:
+    def __init__(self, work_dir: str, on_stall: Callable[[str], None]) -> None:
+        self._on_stall = on_stall
         self._root = os.open(work_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.earlier_file_limit: tuple[int, int] | None = None
         self._epoll = select.epoll()
@@ -109,7 +147,9 @@ class LogPipes:
     def has_unwritten(self) -> bool:
         return bool(self._waiting)
 
-    def create(self, container_id: str, logs: Sequence[int], owner: tuple[int, int]) -> list[int]:
+    def create(
+        self, container_id: str, where: Sequence[str], logs: Sequence[int], owner: tuple[int, int]
+    ) -> list[int]:
         """Create a container's pipes, and return its ends, which the caller must close.
 
         Raises OSError. Call `finish` afterwards in either case.
@@ -118,7 +158,7 @@ class LogPipes:
             ends = []
             for path, log in zip(paths_of(container_id), logs, strict=True):
                 self._make_pipe(path)
-                self._add(container_id, path, log)
+                self._add(container_id, where, path, log).length = os.fstat(log).st_size
                 ends.append(os.open(path, _OPEN, dir_fd=self._root))
                 undo.callback(os.close, ends[-1])
                 # Only the owner can open a pipe again, as `> /dev/stdout` does.
@@ -138,7 +178,7 @@ class LogPipes:
         for path, name in zip(paths_of(container_id), _NAMES, strict=True):
             if os.access(path, os.F_OK, dir_fd=self._root):
                 with sandbox.closing(self._reopen_log(where, name)) as log:
-                    self._add(container_id, path, log)
+                    _set_stalled(self._add(container_id, where, path, log), False)
 
     def copy(self) -> None:
         """Copy one read from each pipe that has data, and retry the writes that are due."""
@@ -187,16 +227,18 @@ class LogPipes:
             with sandbox.closing(sandbox.open_directory(self._root, where)) as directory:
                 found = os.fstat(directory)
                 return sandbox.open_output(directory, name, found.st_uid, found.st_gid)
-        except OSError:
-            # The task has removed or replaced its log, and must not wait for it forever.
+        except OSError as error:
+            if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            # The task has put something else in its log's place, and must not wait for it forever.
             return os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
 
-    def _add(self, container_id: str, path: str, log: int) -> None:
+    def _add(self, container_id: str, where: Sequence[str], path: str, log: int) -> _Stream:
         with contextlib.ExitStack() as undo:
             undo.callback(os.unlink, path, dir_fd=self._root)
             pipe = os.open(path, _OPEN | os.O_NONBLOCK, dir_fd=self._root)
             undo.callback(os.close, pipe)
-            stream = _Stream(container_id, path, pipe, os.dup(log))
+            stream = _Stream(container_id, where, path, pipe, os.dup(log))
             undo.pop_all()
         self._running.setdefault(container_id, []).append(stream)
         self._watch(stream)
@@ -205,19 +247,29 @@ class LogPipes:
         if self.earlier_file_limit is None and 2 * stream.log > limit[0]:
             self.earlier_file_limit = limit
             raise_open_file_limit()
+        return stream
 
     def _write(self, stream: _Stream) -> None:
         try:
+            # The task has deleted its log, as `rm *` or `git clean` does.
+            if not os.fstat(stream.log).st_nlink:
+                stream.replace_log(self._reopen_log(stream.where, stream.path.rpartition(".")[2]))
             stream.write()
         except OSError:
             if not self._waiting:
                 os.timerfd_settime(self._timer, initial=RETRY_S)
+            if stream not in self._waiting and not stream.has_ended:
+                _set_stalled(stream, True)
+                self._on_stall(stream.container_id)
             self._waiting.add(stream)
             return
-        self._waiting.discard(stream)
+        if stream in self._waiting:
+            self._waiting.remove(stream)
+            _set_stalled(stream, False)
         if not stream.has_ended:
             self._watch(stream)
             return
+        stream.record_length()
         os.close(stream.pipe)
         os.close(stream.log)
         with contextlib.suppress(OSError):

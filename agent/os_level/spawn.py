@@ -195,7 +195,7 @@ def _open_output(directory: int, name: str, request: StartRequest) -> int:
 
 def _create_pipes(log_pipes: LogPipes, logs: list[int], request: StartRequest) -> list[int]:
     try:
-        return log_pipes.create(request["id"], logs, request["owner"])
+        return log_pipes.create(request["id"], request["sandbox"], logs, request["owner"])
     except OSError as error:
         raise StartError(f"cannot create the pipes for output: {_error_text(error)}") from None
 

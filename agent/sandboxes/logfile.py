@@ -15,11 +15,15 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from agent.os_level import sandbox
+from agent.os_level.log_pipes import LENGTH
 
 # Upper bound for --max-log-files.
 MAX_PARTS: Final = 100
 # Extended attribute that stores a part's start offset.
 START: Final = "user.mesos_py.start"
+ALTERED: Final = (
+    "the task wrote to this log file itself or deleted it, so output is lost or repeated"
+)
 _TRIES: Final = 1000
 _PAUSE_S: Final = 0.002
 
@@ -50,6 +54,14 @@ class RotationState:
     lossy: bool = False
 
 
+def expected_length(file: int | str) -> int | None:
+    """Return the length that a finished log should have, if that was recorded."""
+    try:
+        return int(os.getxattr(file, LENGTH))
+    except OSError, ValueError:
+        return None
+
+
 class LogFile:
     """An open sandbox file with its rotated parts. Methods block; the caller must `close` it."""
 
@@ -76,6 +88,14 @@ class LogFile:
     @property
     def lossy(self) -> bool:
         return self._rotation.lossy
+
+    def is_altered(self) -> bool:
+        """Return whether this is an ended task's log that differs from what the task printed."""
+        if self._directory < 0:
+            return False
+        # A deleted log continues in a new file, which this reader does not see.
+        is_deleted = not os.fstat(self.fd).st_nlink
+        return is_deleted or expected_length(self.fd) not in (None, self.bounds()[2])
 
     def mark_delivered(self, position: int) -> None:
         """Allow rotation to discard the bytes before `position`."""

@@ -6,6 +6,7 @@ older parts are renumbered, and the copied range is removed. On ext4 and XFS, th
 anything written in the microseconds between the two.
 
 A followed log (`mesos-py run`) keeps its undelivered bytes in the file, up to a backlog limit.
+A log that is a declared output is not rotated.
 """
 
 from __future__ import annotations
@@ -62,6 +63,8 @@ class LiveContainer(Protocol):
     @property
     def output_followed(self) -> bool: ...
 
+    def is_output(self, name: str) -> bool: ...
+
     def log_directories(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """Yield a unique name and a work-directory path for each directory that has logs."""
         ...
@@ -112,6 +115,7 @@ class Rotator:
         pause_s = min(max(self._limits.max_bytes / _FAST_BYTES_PER_S, _MIN_PAUSE_S), SWEEP_EVERY_S)
         due: Mapping[str, tuple[str, ...]] = {}
         followed: set[str] = set()
+        outputs: set[tuple[str, str]] = set()
         full_sweep_s = 0.0
         while self._limits.max_bytes:
             await asyncio.sleep(pause_s)
@@ -120,19 +124,25 @@ class Rotator:
                 # Take copies, because the event loop changes the originals during the sweep.
                 due = dict(path for each in live.values() for path in each.log_directories())
                 followed = {name for name, each in live.items() if each.output_followed}
+                outputs = {
+                    (key, n) for key, each in live.items() for n in _NAMES if each.is_output(n)
+                }
                 self._running = due
                 self._failed = {name: at for name, at in self._failed.items() if name in due}
                 interval_s = min(len(due) * _SWEEP_S_PER_CONTAINER, SWEEP_EVERY_S)
                 full_sweep_s = time.monotonic() + interval_s
             try:
                 if due:
-                    due = await asyncio.to_thread(self.sweep, due, followed)
+                    due = await asyncio.to_thread(self.sweep, due, followed, outputs)
             except Exception as error:
                 log.exception("rotation of logs failed", error=error)
                 await asyncio.sleep(SWEEP_EVERY_S)
 
     def sweep(
-        self, live: Mapping[str, tuple[str, ...]], followed: Container[str] = ()
+        self,
+        live: Mapping[str, tuple[str, ...]],
+        followed: Container[str] = (),
+        outputs: Container[tuple[str, str]] = (),
     ) -> dict[str, tuple[str, ...]]:
         """Rotate the logs that are too large, and return the containers to check again soon."""
         busy = {}
@@ -141,6 +151,8 @@ class Rotator:
                 continue
             path = "/".join((self._work_dir, *parts))
             for name in _NAMES:
+                if (container_id, name) in outputs:
+                    continue
                 # The agent owns the sandbox's ancestors, so only the file can be a symlink.
                 try:
                     found = os.lstat(f"{path}/{name}")

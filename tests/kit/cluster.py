@@ -399,14 +399,15 @@ class Cluster:
         """Run a `mesos-py` command against this master and wait for it."""
         argv = [*self.mesos_py, *args]
         env = {**environment(self.address), **options.pop("env", {})}
+        cwd = options.pop("cwd", self.directory)
         if options:
             # As long as `until` waits on a busy machine.
             limit_s = MAX_TIMEOUTS * LIMIT_S
             ended = subprocess.run(
-                argv, cwd=self.directory, env=env, capture_output=True, timeout=limit_s, **options
+                argv, cwd=cwd, env=env, capture_output=True, timeout=limit_s, **options
             )
         else:
-            ended = run_command(argv, self.directory, env, LIMIT_S)
+            ended = run_command(argv, cwd, env, LIMIT_S)
         return Ended(ended.returncode, ended.stdout, ended.stderr)
 
 

@@ -94,7 +94,7 @@ class Containers:
         # Containers listed in `warden.ends` whose results are not yet checkpointed.
         self.saved_results: set[str] = set()
         self.stdin = StdinSockets(work_dir)
-        self.output = PipedOutput(work_dir)
+        self.output = PipedOutput(work_dir, self._on_stall)
         self.supervisors = Supervisors(work_dir, self._on_supervisor_report)
         self.orphans = Orphans(self.ended, events.flush_container_events)
         self.isolator_runner = IsolatorRunner([])
@@ -185,6 +185,8 @@ class Containers:
                 self.tracked[container_id].used = Consumption(*detail)
         elif event == "ended":
             self.ended(container_id, Exit(detail))
+        elif event == "stalled":
+            self._on_stall(container_id)
         elif event == "signalled":
             self.signals.on_signalled(container_id, detail)
         elif is_nested_id(container_id):
@@ -254,6 +256,11 @@ class Containers:
             loop.call_soon_threadsafe(self._limited, container_id, limitation)
 
         return exceeded
+
+    def _on_stall(self, container_id: str) -> None:
+        reason = pb.TaskStatus.REASON_CONTAINER_LIMITATION
+        text = "the agent's disk is full, so the task's output is held back until there is space"
+        self._limited(container_id, Limitation(reason, text, Resources(), fatal=False))
 
     def _limited(self, container_id: str, limitation: Limitation) -> None:
         if container_id in self.tracked:

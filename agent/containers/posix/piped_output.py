@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from agent.os_level import log_pipes
@@ -16,7 +16,8 @@ log = logs.get("agent.containers")
 class PipedOutput:
     """Copies the output of containers that have lost their warden."""
 
-    def __init__(self, work_dir: str) -> None:
+    def __init__(self, work_dir: str, on_stall: Callable[[str], None]) -> None:
+        self._on_stall = on_stall
         self._work_dir = work_dir
         self._adopted: log_pipes.LogPipes | None = None
 
@@ -35,7 +36,7 @@ class PipedOutput:
             return
         try:
             if self._adopted is None:
-                self._adopted = log_pipes.LogPipes(self._work_dir)
+                self._adopted = log_pipes.LogPipes(self._work_dir, self._on_stall)
                 asyncio.get_running_loop().add_reader(self._adopted, self._adopted.copy)
             self._adopted.adopt(container_id, sandbox)
         except OSError as error:

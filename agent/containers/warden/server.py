@@ -78,7 +78,7 @@ class Warden:
         # Earliest time to retry saving the results.
         self._next_save_s = 0.0
         self._unpacker = protocol.Unpacker()
-        self._log_pipes = LogPipes(work_dir)
+        self._log_pipes = LogPipes(work_dir, self._on_stall)
         self._spawner = Spawner(work_dir, log_pipes=self._log_pipes)
         self._processes = Processes()
         # Queued starts. A signal cancels one by removing its id from `_waiting`.
@@ -161,6 +161,10 @@ class Warden:
     def _on_signalled(self, container_id: str, text: str) -> None:
         if self._link is not None:
             self._replies.append(["signalled", container_id, text])
+
+    def _on_stall(self, container_id: str) -> None:
+        if self._link is not None:
+            self._replies.append(["stalled", container_id, ""])
 
     def _is_idle(self) -> bool:
         # Docker containers are not in `_processes`, so also check whether the warden still has to

@@ -15,6 +15,7 @@ from agent.core.state.usage_series import UsageSeries
 from mesos_py.base.clock import Now
 from mesos_py.base.consumption import UNMEASURED, Consumption
 from mesos_py.model.loans import Loans
+from mesos_py.model.output_paths import Selection
 from mesos_py.model.stopping import signal_name
 from mesos_py.model.task_output import FOLLOWED_LABEL
 from mesos_py.model.task_states import is_terminal
@@ -65,7 +66,7 @@ class Exit(NamedTuple):
     used: Consumption = UNMEASURED
     gpu_use: GpuUse | None = None
     outputs_warning: str = ""
-    # Whether the command never started because of this agent; see `agent.core.tasks.unfit`.
+    # Whether the command never started because of this agent; see `agent.containers.unfit`.
     is_unfit: bool = False
 
     @property
@@ -398,6 +399,10 @@ class Executor:
             for task in self.tasks.values()
             for label in task.info.labels.labels
         )
+
+    def is_output(self, name: str) -> bool:
+        """Return whether a task declares the file `name` of the sandbox as an output."""
+        return any(Selection(each.info.outputs).below(name).matched for each in self.tasks.values())
 
     def log_directories(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """Yield a name and path for each of the container's directories with stdout and stderr."""

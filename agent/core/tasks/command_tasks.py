@@ -165,7 +165,9 @@ def _describe_stop(task: Task, now: Now) -> str:
     return f"{text}; its grace period ran out after {format_duration(now.monotonic_s - since_s)}"
 
 
-def failed(s: AgentState, executor: Executor, message: str, now: Now, exit: Exit | None = None) -> None:
+def failed(
+    s: AgentState, executor: Executor, message: str, now: Now, exit: Exit | None = None
+) -> None:
     """Send the terminal update for a task whose process could not be started."""
     for task in list(executor.tasks.values()):
         if executor.killed:
@@ -176,7 +178,9 @@ def failed(s: AgentState, executor: Executor, message: str, now: Now, exit: Exit
             s.report_cause(task, executor.cause, now)  # The task's download filled the disk.
         else:
             reason = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
-            s.report(task, pb.TASK_FAILED, now, source=AGENT, reason=reason, message=message, exit=exit)
+            s.report(
+                task, pb.TASK_FAILED, now, source=AGENT, reason=reason, message=message, exit=exit
+            )
 
 
 def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:

@@ -80,7 +80,9 @@ def progressed(s: AgentState, container_id: str, progress: Progress, now: Now) -
             launch_waits.on_timer(s, executor, now, is_urgent=True)
 
 
-def failed(s: AgentState, container_id: str, message: str, now: Now, exit: Exit | None = None) -> None:
+def failed(
+    s: AgentState, container_id: str, message: str, now: Now, exit: Exit | None = None
+) -> None:
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("unknown container failed to start", container=container_id)

@@ -96,7 +96,15 @@ class Registry:
         """Register this process as a step, and return the step's number.
 
         The caller must hold the lock, by using this object in a `with` statement.
+        Raises SlurmError if the sandbox cannot be written.
         """
+        try:
+            return self._write_step(slots)
+        except OSError as error:
+            where = f"the job's sandbox on its node, {self._sandbox}"
+            raise SlurmError(f"cannot record the step in {where}: {error.strerror}") from None
+
+    def _write_step(self, slots: list[str]) -> int:
         os.makedirs(self._steps, exist_ok=True)
         held = os.open(f"{self._steps}/{os.getpid()}", os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
         host.write_all(held, " ".join(slots).encode())

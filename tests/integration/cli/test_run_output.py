@@ -172,3 +172,51 @@ def test_task_keeps_running_and_printing_after_both_the_agent_and_the_warden_die
         assert [process.stdout.readline().strip() for _ in range(200_000)] == numbers(200_000)
         assert cluster.cli("job", "cancel", "train").code == 0
         process.communicate(timeout=LIMIT_S)
+
+
+def test_log_that_the_task_deletes_is_restored(cluster):
+    cluster.start_agent()
+    with started(cluster, "rm *; echo after; rm -f *") as process:
+        go(cluster)
+        process.communicate(timeout=LIMIT_S)
+
+    ended = cluster.cli("logs", "1")
+    assert (process.returncode, ended.code, ended.out) == (0, 0, b"started\nafter\n"), ended
+
+
+@pytest.mark.parametrize("command", [": > stdout", "echo a | tee -a stdout"])
+def test_readers_fail_if_the_task_has_written_to_its_log_file(cluster, command):
+    cluster.start_agent()
+    with started(cluster, command) as process:
+        go(cluster)
+        _, err = process.communicate(timeout=LIMIT_S)
+
+    assert (process.returncode, b"this log file itself" in err) == (5, True), err
+    for words in (("logs", "1"), ("logs", "-f", "1")):
+        ended = cluster.cli(*words)
+        assert (ended.code != 0, "this log file itself" in ended.err) == (True, True), ended
+
+
+def test_log_that_is_a_declared_output_is_not_rotated(cluster):
+    cluster.start_agent(max_log_size="64KB", max_log_files="1")
+    command = "seq 100000; seq 100000 >&2; until [ -e stderr.1 ]; do sleep 0.05; done"
+    cluster.cli("run", "-d", "--output", "stdout", command)
+    assert cluster.cli("job", "wait", "1").code == 0
+
+    ended = cluster.cli("cp", "1:stdout", "-")
+    assert (ended.code, ended.out.split()) == (0, numbers(100_000))
+
+
+@needs_a_small_disk
+def test_readers_of_a_running_task_learn_that_its_output_is_held_back(cluster, disk):
+    with started(cluster, "seq 20000; exec sleep 600") as process:
+        disk.fill()
+        go(cluster)
+        assert any(FULL.encode() in line for line in process.stderr)
+        ended = cluster.cli("logs", "1")
+        assert (ended.code != 0, FULL in ended.err) == (True, True), ended
+
+        disk.free()
+        until(lambda: cluster.cli("logs", "1").code == 0)
+        assert cluster.cli("job", "cancel", "1").code == 0
+        process.communicate(timeout=LIMIT_S)

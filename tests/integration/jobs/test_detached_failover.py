@@ -31,6 +31,22 @@ def test_upload_survives_a_master_restart(tmp_path):
         assert cluster.cli("job", "logs", "-f", name).out == b"content"
 
 
+def test_requeue_is_refused_once_the_upload_is_gone(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent()
+        name, _ = submit(cluster)
+        assert cluster.cli("job", "wait", "1").code == 0
+        assert cluster.cli("job", "requeue", "1").code == 0
+        assert cluster.cli("job", "wait", "1").code == 0
+        [upload] = cluster.master.work_dir.glob("uploads/*")
+        upload.unlink()
+
+        for words in (("requeue", "1"), ("start", name)):
+            ended = cluster.cli("job", *words)
+            assert (ended.code != 0, "submit it again" in ended.err) == (True, True), ended
+        assert cluster.cli("job", "wait", "1").code == 0
+
+
 def test_followed_logs_resume_after_a_master_restart(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent()

@@ -85,17 +85,19 @@ def writer(work_dir: Path, kill_at: int) -> subprocess.Popen[bytes]:
     return subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE)
 
 
-# A write is BEGIN, SELECT, three changes and COMMIT. This covers two writes and part of a third.
-@pytest.mark.parametrize("kill_at", range(1, 15))
-def test_sqlite_registry_crash_before_any_statement_keeps_exactly_the_confirmed_writes(
+# A write is BEGIN, SELECT, three changes, COMMIT and two queries about the reserve. This covers two
+# writes and part of a third.
+@pytest.mark.parametrize("kill_at", range(1, 19))
+def test_sqlite_registry_crash_before_any_statement_keeps_exactly_the_committed_writes(
     tmp_path, kill_at
 ):
     process = writer(tmp_path, kill_at)
     out, _ = process.communicate(timeout=60)
     assert process.returncode == -signal.SIGKILL
     confirmed = len(out.split())
-    assert confirmed == (kill_at - 1) // 6
-    assert read(tmp_path) == (2, records(2 * confirmed))
+    assert confirmed == (kill_at - 1) // 8
+    committed = (kill_at + 1) // 8
+    assert read(tmp_path) == (2, records(2 * committed))
 
 
 def test_sqlite_registry_crash_at_an_arbitrary_time_keeps_confirmed_writes_atomically(tmp_path):

@@ -135,7 +135,7 @@ class Host:
         self.cluster, self.name = cluster, name
         self.attributes = {"hostname": name} | {k: str(v) for k, v in attributes.items()}
         self.link = None
-        self.partitioned = self.broken = False
+        self.partitioned = self.broken = self.full = False
         self._info = _agent_info(name, resources, attributes)
         self._checkpoint, self._processes = {}, {}
         # The digest that every tag has on this host, and how long a pull takes.
@@ -292,6 +292,12 @@ class Host:
             process.failed = bool(missing)
             self._remove(process, "does not start")
             self._input(self._core.on_container_failed, container_id, "failed to fetch")
+            return
+        if self.full:
+            process.failed = True
+            self._remove(process, "does not fit")
+            exit = Exit(None, failure="No space left on device", is_unfit=True)
+            self._input(self._core.on_container_unfit, container_id, exit)
             return
         process.started_s = self.cluster.loop.now_s
         process.image_digest = process.info.container.image_digest or self.image_digest

@@ -13,7 +13,7 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
 from mesos_py.base.human_units import format_size
-from mesos_py.errors import Forbidden, NotFound, TooLarge
+from mesos_py.errors import Conflict, Forbidden, NotFound, TooLarge
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 

@@ -111,7 +111,9 @@ def _require_uploads(s: State, job: Job) -> None:
         return
     version = job.current
     if any(upload_name(version.user, each) not in s.stored_uploads for each in version.uploads):
-        raise Conflict(f"job {job.name!r}: the master has deleted its uploaded files; submit it again")
+        raise Conflict(
+            f"job {job.name!r}: the master has deleted its uploaded files; submit it again"
+        )
 
 
 def _continue(s: State, job: Job, held: list[Run]) -> Outcome:

@@ -103,7 +103,7 @@ def test_unused_upload_is_deleted_after_an_hour(store):
 
 def test_upload_that_would_fill_the_disk_is_refused(store, monkeypatch):
     monkeypatch.setattr(store_module, "MIN_FREE_BYTES", 1 << 60)
-    with pytest.raises(Refused, match="disk is full: it has no room .* must leave .* free"):
+    with pytest.raises(Refused, match=r"disk is full: it has no room .* must leave .* free"):
         store.put(request(A), 0)
 
 
