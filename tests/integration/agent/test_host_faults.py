@@ -99,7 +99,7 @@ def test_work_directory_is_reachable_under_a_strict_umask(cluster, monkeypatch):
 
 @pytest.mark.needs("root", "unshare", "mount", "nsenter")
 @pytest.mark.extended
-def test_master_with_a_full_disk_is_unhealthy_until_space_is_freed(tmp_path, monkeypatch):
+def test_master_with_a_full_disk_and_no_reserve_is_unhealthy_until_space_is_freed(tmp_path, monkeypatch):
     master = Daemon("master", "master", tmp_path, {"http_port_file": str(tmp_path / "port")})
 
     def health():
@@ -114,6 +114,8 @@ def test_master_with_a_full_disk_is_unhealthy_until_space_is_freed(tmp_path, mon
             master.start()
             master.flags["http_port"] = (tmp_path / "port").read_text().strip()
             master.stop()
+            # With the space that this file reserves, the master would lead on the full disk.
+            (disk.path / "registry.sqlite-wal").unlink()
             disk.fill()
             master.launch()
             until(lambda: "the disk is full" in master.log)
