@@ -99,7 +99,9 @@ def test_work_directory_is_reachable_under_a_strict_umask(cluster, monkeypatch):
 
 @pytest.mark.needs("root", "unshare", "mount", "nsenter")
 @pytest.mark.extended
-def test_master_with_a_full_disk_and_no_reserve_is_unhealthy_until_space_is_freed(tmp_path, monkeypatch):
+def test_master_with_a_full_disk_and_no_reserve_is_unhealthy_until_space_is_freed(
+    tmp_path, monkeypatch
+):
     master = Daemon("master", "master", tmp_path, {"http_port_file": str(tmp_path / "port")})
 
     def health():
