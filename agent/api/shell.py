@@ -15,6 +15,7 @@ from agent.api.files import FileService
 from agent.api.master_link import MasterLink
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
+from agent.containers import unfit
 from agent.containers.nested.manager import NestedContainers
 from agent.containers.router import Containerizer, send_signal
 from agent.core.agent import AgentCore
@@ -99,6 +100,8 @@ class Sandboxes(Protocol):
     def starting(self, spec: ContainerSpec) -> None: ...
 
     def results_of(self, parts: tuple[str, ...]) -> pb.TaskResults | None: ...
+
+    def discard_files(self, parts: tuple[str, ...]) -> None: ...
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Release an exited container's sandbox. `parts` is empty for an unknown container."""
@@ -331,10 +334,19 @@ class Shell:
         executor = self.core.state.containers.get(container_id)
         if message == RESTARTED:
             self._end_launch(container_id, message, host_fault=message)
-        elif never_ran and executor is not None and not executor.killed:
-            self._health.diagnose(partial(self._diagnosed, container_id, message))
-        else:
+        elif not never_ran or executor is None or executor.killed:
             self._end_launch(container_id, message)
+        elif unfit.is_cause(message) and not executor.custom:
+            self._end_unfit(container_id, Exit(None, message, message, is_unfit=True))
+        else:
+            self._health.diagnose(partial(self._diagnosed, container_id, message))
+
+    def _end_unfit(self, container_id: str, exit: Exit) -> None:
+        sandbox = self._sandbox_of(container_id)
+        self._guarded("failure", self.core.on_container_unfit, container_id, exit, self._now())
+        self._notify_nested(container_id, exit)
+        self._sandboxes.discard_files(sandbox)
+        self._sandboxes.ended(sandbox)
 
     def _diagnosed(self, container_id: str, message: str, host_fault: str) -> None:
         self._end_launch(container_id, message, host_fault)
@@ -352,7 +364,10 @@ class Shell:
             self._read_devices()
         sandbox = self._sandbox_of(container_id)
         now = self._now()
-        if sandbox and (results := self._sandboxes.results_of(sandbox)) is not None:
+        exit = unfit.explain(exit)
+        if exit.is_unfit:
+            self._sandboxes.discard_files(sandbox)
+        elif sandbox and (results := self._sandboxes.results_of(sandbox)) is not None:
             exit = exit._replace(results=results)
         self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)

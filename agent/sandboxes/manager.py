@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -12,6 +13,7 @@ from typing import Any, Final
 from agent.core.state.effects import ContainerSpec
 from agent.core.state.records import Executor
 from agent.os_level import temp_dirs
+from agent.os_level.tree_removal import Trash, mounted_beneath
 from agent.sandboxes import collector, result_trees, rotation
 from agent.sandboxes.host import Host
 from agent.sandboxes.logfile import RotationState
@@ -112,6 +114,21 @@ class SandboxManager:
             self._collector.ended(parts)
             self._collector.deletions.remove_temporary(temp_dirs.parts_of(parts[-1]))
             self.on_ended(parts)
+
+    def discard_files(self, parts: tuple[str, ...]) -> None:
+        """Delete all but the logs from the sandbox of a task whose command never started."""
+
+        def strip(trash: Trash) -> None:
+            # Garbage collection deals with a sandbox in which a volume is still mounted.
+            if not mounted_beneath(self._work_dir.joinpath(*parts)):
+                with result_trees.opened(str(self._work_dir), parts, Kept()) as (_, tree):
+                    tree.strip(trash.take)
+
+        if parts:
+            self.results.update(parts[-1], is_fetching=True)
+            with contextlib.suppress(OSError):
+                uid = self._work_dir.joinpath(*parts).lstat().st_uid
+                self._collector.deletions.remove_with(uid, strip)
 
     def watch_space(self, host: Host) -> None:
         """Make the garbage collector free disk space whenever `host` reports a shortage."""

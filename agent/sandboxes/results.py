@@ -20,7 +20,9 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.sandboxes")
 
 FORMAT: Final = 2
-_DIRECTORY: Final = "sandboxes/outputs"
+_DIRECTORY: Final = "sandboxes/results"
+# The records of format 1. They stay until their sandboxes go, as the backup for a rollback.
+_FORMAT_1_DIRECTORY: Final = "sandboxes/outputs"
 
 
 class Kept(NamedTuple):
@@ -52,16 +54,13 @@ class Kept(NamedTuple):
         return self.is_fetching or start_ns <= found.st_ctime_ns < end_ns
 
 
-def read(work_dir: str, container_id: str) -> Kept | None:
-    """Return a container's record, if it has one. Raises UnsupportedFormat."""
-    path = Path(work_dir, _DIRECTORY, container_id)
+def _read(path: Path) -> Kept:
+    """Return a container's record. Raises UnsupportedFormat or OSError."""
     try:
         content = json.loads(path.read_bytes())
         if pop_format(path, content, FORMAT) == 1:
             content = _from_format_1(content)
         return Kept(**content)
-    except FileNotFoundError:
-        return None
     except LookupError, TypeError, ValueError:
         # A power failure has cut the record short. The default record keeps every file.
         return Kept()
@@ -81,9 +80,10 @@ class Results:
 
     def __init__(self, work_dir: str) -> None:
         self._directory = Path(work_dir, _DIRECTORY)
+        self._directories = Path(work_dir, _FORMAT_1_DIRECTORY), self._directory
         self._lock = threading.Lock()
-        names = (each.name for each in self._directory.glob("[!.]*"))
-        self._all = {name: found for name in names if (found := read(work_dir, name))}
+        paths = (path for each in self._directories for path in each.glob("[!.]*"))
+        self._all = {path.name: _read(path) for path in paths}
         # The records that a full disk has kept from being written.
         self._unsaved: set[str] = set()
 
@@ -129,10 +129,13 @@ class Results:
         with self._lock, contextlib.suppress(OSError):
             self._unsaved.discard(container_id)
             if self._all.pop(container_id, None) is not None:
-                (self._directory / container_id).unlink()
+                for each in self._directories:
+                    (each / container_id).unlink(missing_ok=True)
 
     def forget_missing(self, container_id: str, expired_wall_s: float) -> None:
         """Forget a sandbox that a scan did not find. A scan can fail, so wait for its expiry."""
-        with contextlib.suppress(OSError):
-            if (self._directory / container_id).stat().st_mtime < expired_wall_s:
-                self.forget(container_id)
+        for each in reversed(self._directories):
+            with contextlib.suppress(OSError):
+                if (each / container_id).stat().st_mtime < expired_wall_s:
+                    self.forget(container_id)
+                return

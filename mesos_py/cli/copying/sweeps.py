@@ -97,5 +97,7 @@ def _supersedes(later: Task, earlier: Task) -> bool:
 
 def _has_started(task: Task) -> bool:
     states = {task.state, *(each.state for each in task.statuses)}
-    has_exited = any(each.HasField("exit_status") for each in task.statuses)
+    has_exited = any(
+        each.HasField("exit_status") and not each.agent_unfit for each in task.statuses
+    )
     return has_exited or not states.isdisjoint((TASK_RUNNING, TASK_FINISHED))

@@ -38,6 +38,8 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> TaskStat
     run = job.runs.get(attempt.run)
     if run is not None and status.missing_outputs.is_lost:
         return _on_lost(s, job, run, attempt, status)
+    if status.agent_unfit:
+        return status  # The agent has emptied the sandbox.
     # A member that has succeeded runs again if its gang restarts.
     if status.state == TASK_FINISHED and not job.version_of(attempt).spec.task.gang:
         if (trail := job.trails.pop((attempt.run, attempt.index), None)) is not None:

@@ -91,7 +91,7 @@ def test_changed_files_and_logs_stay_30_days_across_restarts_and_the_rest_goes_s
     assert not (path / "src").exists() or not any((path / "src").iterdir())
     assert files_after(world, 30.1, path) == set()
     assert world.removals.of_container("a") is not None
-    assert not list(world.work_dir.glob("sandboxes/outputs/*"))
+    assert not list(world.work_dir.glob("sandboxes/results/*"))
 
 
 def test_shortage_takes_the_oldest_results_keeps_their_logs_and_tells_their_owner(world):
@@ -191,21 +191,33 @@ def test_summary_counts_only_what_the_task_wrote(world, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("version", "expected"),
+    ("version", "folder", "expected"),
     [
-        (1, Kept(["out", "runs/*/score"], is_trimmed=True)),
-        (2, Kept(["out", "runs/*/score"], False, [1000, 2000], True, NOW)),
+        (1, "outputs", Kept(["out", "runs/*/score"], is_trimmed=True)),
+        (2, "results", Kept(["out", "runs/*/score"], False, [1000, 2000], True, NOW)),
     ],
 )
-def test_record_of_each_format_is_read(tmp_path, version, expected):
+def test_record_of_each_format_is_read(tmp_path, version, folder, expected):
     text = (Path(__file__).parents[3] / f"fixtures/outputs-format-{version}.json").read_text()
-    write(tmp_path, {"sandboxes/outputs/a": text})
+    write(tmp_path, {f"sandboxes/{folder}/a": text})
     assert Results(str(tmp_path)).get("a") == expected
 
 
+def test_record_of_format_1_stays_readable_for_a_rollback_until_its_sandbox_goes(tmp_path):
+    text = (Path(__file__).parents[3] / "fixtures/outputs-format-1.json").read_text()
+    write(tmp_path, {"sandboxes/outputs/a": text})
+    Results(str(tmp_path)).update("a", removed_wall_s=NOW)
+
+    results = Results(str(tmp_path))
+    assert results.get("a").removed_wall_s == NOW
+    assert [each.read_text() for each in tmp_path.glob("sandboxes/outputs/*")] == [text]
+    results.forget("a")
+    assert not list(tmp_path.glob("sandboxes/*/*"))
+
+
 def test_torn_record_keeps_everything_and_a_newer_one_is_refused(tmp_path):
-    write(tmp_path, {"sandboxes/outputs/a": ""})
+    write(tmp_path, {"sandboxes/results/a": ""})
     assert Results(str(tmp_path)).get("a") == Kept()
-    write(tmp_path, {"sandboxes/outputs/a": '{"format": 3}'})
+    write(tmp_path, {"sandboxes/results/a": '{"format": 3}'})
     with pytest.raises(UnsupportedFormat):
         Results(str(tmp_path))
