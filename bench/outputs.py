@@ -45,7 +45,9 @@ def run(quick: bool) -> Result:
     overhead = found["kept"].median / found["not kept"].median - 1
     worst = max(max(values) for name, values in samples.items() if "memory" in name)
     rows = [
-        Row(name, each, "MB" if "memory" in name else "s", floor="rsync" in name or "not" in name)
+        Row(name, each, "MB", digits=0)
+        if "memory" in name
+        else Row(name, each, "s", digits=2, floor="rsync" in name or "not" in name)
         for name, each in found.items()
     ]
     return Result(

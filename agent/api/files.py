@@ -30,7 +30,7 @@ from agent.core.state.effects import TaskKey
 from agent.core.state.records import TASKS, SandboxLocation
 from agent.os_level import sandbox
 from agent.sandboxes.listing import list_directory
-from agent.sandboxes.logfile import ALTERED, LogFile, RotationState
+from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from agent.sandboxes.results import Kept
 from mesos_py.base.ids import check_id
@@ -38,7 +38,7 @@ from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unava
 from mesos_py.model import sandbox_archive
 from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.model.streams import REPLAY_BYTES
-from mesos_py.model.task_output import FILES
+from mesos_py.model.task_output import ALTERED, FILES
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.telemetry import logs

@@ -16,11 +16,12 @@ from agent.api import unwritten_output
 from agent.api.access.sandboxes import MayRead, SandboxDenied
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
-from agent.sandboxes.logfile import ALTERED, LogFile, expected_length, part_name
+from agent.sandboxes.logfile import LogFile, expected_length, part_name
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 from mesos_py.model.task_output import (
+    ALTERED,
     FILES,
     MAX_CURSORS,
     MAX_RESPONSE_BYTES,

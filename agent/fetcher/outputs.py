@@ -33,6 +33,8 @@ log = logs.get("agent.fetcher")
 
 # How long to wait for the other agent's first answer, which a firewall may hold back forever.
 _FIRST_CHUNK_S: Final = 10.0
+# Room for several chunks, so that the agent and the subprocess seldom wait for each other.
+_BUFFER_BYTES: Final = 2 << 20
 # The errors after which asking again is pointless.
 _LOST: Final = (NotFound, Forbidden, InvalidValue)
 
@@ -124,6 +126,7 @@ async def send(
     until_s = loop.time() + patience_s
     with to:
         to.setblocking(False)
+        to.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
         while True:
             try:
                 async with contextlib.aclosing(source(request)) as chunks:

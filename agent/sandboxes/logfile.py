@@ -21,9 +21,6 @@ from agent.os_level.log_pipes import LENGTH
 MAX_PARTS: Final = 100
 # Extended attribute that stores a part's start offset.
 START: Final = "user.mesos_py.start"
-ALTERED: Final = (
-    "the task wrote to this log file itself or deleted it, so output is lost or repeated"
-)
 _TRIES: Final = 1000
 _PAUSE_S: Final = 0.002
 

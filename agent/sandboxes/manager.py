@@ -99,6 +99,9 @@ class SandboxManager:
         if (kept := self.results.get(parts[-1])) is None:
             return None
         try:
+            # The agent owns the sandbox's ancestors, so this path has no link.
+            if result_trees.has_only_logs("/".join((str(self._work_dir), *parts))):
+                return None
             with result_trees.opened(str(self._work_dir), parts, kept) as (_, tree):
                 return tree.summary()
         except OSError:

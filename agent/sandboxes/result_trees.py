@@ -188,6 +188,12 @@ class Tree:
                     remove(fd, each.name)
 
 
+def has_only_logs(path: str) -> bool:
+    """Return whether a sandbox has nothing but its logs, at less cost than a `Tree`."""
+    with os.scandir(path) as entries:
+        return all(_LOG.fullmatch(each.name) for each in entries)
+
+
 def _is_cache(parent: int, name: str) -> bool:
     return name in _CACHE_NAMES or any(
         os.access(f"{name}/{marker}", os.F_OK, dir_fd=parent, follow_symlinks=False)

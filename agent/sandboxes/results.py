@@ -23,6 +23,7 @@ FORMAT: Final = 2
 _DIRECTORY: Final = "sandboxes/results"
 # The records of format 1. They stay until their sandboxes go, as the backup for a rollback.
 _FORMAT_1_DIRECTORY: Final = "sandboxes/outputs"
+_DEFAULT: Final = ".default"
 
 
 class Kept(NamedTuple):
@@ -96,13 +97,17 @@ class Results:
     def add(self, container_id: str, kept: Kept) -> None:
         """Store the record of a container that is about to start."""
         self._all[container_id] = kept
-        # Every run pays for this write, so it does without a temporary file.
-        path, flags = f"{self._directory}/{container_id}", os.O_WRONLY | os.O_CREAT | os.O_EXCL
-        try:
-            with open(os.open(path, flags, 0o600), "wb", buffering=0) as file:  # noqa: PTH123
-                file.write(_encode(kept))
-        except OSError:
-            self.update(container_id)
+        # Every small task pays for this record. Most have the default one, and a hard link to a
+        # shared copy of that costs a fraction of a new file.
+        shared = f"{self._directory}/{_DEFAULT}"
+        with contextlib.suppress(OSError):
+            if kept == Kept():
+                try:
+                    return os.link(shared, f"{self._directory}/{container_id}")
+                except OSError:
+                    # The copy is missing, or has reached the file system's limit of links.
+                    write_atomically(Path(shared), _encode(kept), mode=0o600)
+        return self.update(container_id)
 
     def update(self, container_id: str, **changes: Any) -> None:
         """Change a container's record, if it has one."""
@@ -136,6 +141,6 @@ class Results:
         """Forget a sandbox that a scan did not find. A scan can fail, so wait for its expiry."""
         for each in reversed(self._directories):
             with contextlib.suppress(OSError):
-                if (each / container_id).stat().st_mtime < expired_wall_s:
+                if (each / container_id).stat().st_ctime < expired_wall_s:
                     self.forget(container_id)
                 return

@@ -14,7 +14,10 @@ MAX_WAIT_S: Final = 30.0
 FOLLOWED_LABEL: Final = "mesos_py.output_followed"
 # A command task with this label writes to pipes instead of directly to its log files.
 PIPED_LABEL: Final = "mesos_py.output_piped"
-# The message with which an agent refuses to deliver the end of a log that it could not write yet.
+# The messages with which an agent refuses to deliver the end of a log that is not complete.
+ALTERED: Final = (
+    "the task wrote to this log file itself or deleted it, so output is lost or repeated"
+)
 UNWRITTEN: Final = "the agent's disk is full; the rest of the output waits in memory for free space"
 
 
