@@ -18,7 +18,7 @@ from agent.fetcher.job import Item
 from agent.fetcher.uploads import RETRY_S
 from mesos_py.base.address import parse_address
 from mesos_py.election import Detector
-from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, NotFound
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, MesosPyError, NotFound
 from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.model.task_output import reuse_response_buffers
 from mesos_py.security import read_tickets
@@ -134,7 +134,7 @@ async def send(
                         until_s = 0.0
                         await loop.sock_sendall(to, data)
             except MesosPyError as error:
-                if isinstance(error, _LOST) or loop.time() >= until_s:
+                if isinstance(error, (*_LOST, Conflict)) or loop.time() >= until_s:
                     raise
                 await asyncio.sleep(RETRY_S)
             else:

@@ -73,6 +73,10 @@ class SandboxManager:
         """
         self._live = live
         self._secrets.remove_all_but(live)
+        for container_id, each in live.items():
+            # A full disk may have kept the previous agent from recording that the task started.
+            if each.pid and (kept := self.results.get(container_id)) and kept.is_fetching:
+                self.results.update(container_id, is_fetching=False)
         for parts in self.temp_dirs.recover(live):
             self._collector.deletions.remove_temporary(parts)
         runs = (self._collector.run(), self._rotator.run(), self._venvs.run(self._interval_s))

@@ -157,6 +157,9 @@ class JobScheduler:
     def follow_agents(self, message: Input) -> None:
         """Note which agents are out of contact."""
         s = self.state
+        if message.no_longer_absent:
+            # An agent that had left the cluster may be back, even under a new ID.
+            s.unavailable_outputs.clear()
         changed = {*message.absent_agents, *s.absent_agents.intersection(message.no_longer_absent)}
         if not changed:
             return

@@ -9,7 +9,7 @@ from master.api.operator.agent_client import address_of
 from master.api.operator.log_proxy import Sandbox, agent_of, relayed
 from master.api.operator.sandboxes import SandboxCalls
 from master.core.state.cluster import Cluster
-from mesos_py.errors import Forbidden, NotFound, Unavailable
+from mesos_py.errors import Conflict, Forbidden, NotFound, Unavailable
 from mesos_py.model import sandbox_archive
 from mesos_py.security import read_tickets
 from mesos_py.security.authorization.actions import Action
@@ -23,7 +23,8 @@ async def serve(
 ) -> AsyncIterator[OutputsReply]:
     """Yield the place of the outputs and a ticket, or with `request.relay`, the outputs.
 
-    Raises NotFound or Forbidden if the outputs will never be available, and otherwise Unavailable.
+    Raises NotFound or Forbidden if the outputs will never be available, Conflict if they may be
+    available much later, and otherwise Unavailable.
     """
     caller.require(Action.REGISTER_AGENTS)
     caller.hold(Action.REGISTER_AGENTS)
@@ -64,6 +65,9 @@ async def _find(
         task.launched_time = 0
         sandbox = Sandbox(task, source.agent_id)
     agent_id = sandbox.agent_id
+    if agent_id in c.gone:
+        raise NotFound("agent", agent_id, "was marked gone")
     if not (agent_id in c.agents or agent_id in c.expected or agent_id in c.admissions):
-        raise NotFound("agent", agent_id, "has left the cluster")
+        # A machine that is down for maintenance returns with its files.
+        raise Conflict(f"agent {agent_id} has left the cluster, but may return")
     return sandbox

@@ -93,6 +93,20 @@ def test_run_waits_for_its_outputs_and_starts_without_them_once_their_agent_is_g
     hosts.cli("job", "cancel", "train")
 
 
+def test_run_waits_for_an_agent_that_has_left_the_cluster_and_gets_its_outputs_later(hosts):
+    save_checkpoint_on_a(hosts)
+    hosts.start("b")
+    hosts.agents["a"].stop()
+    until(lambda: len(hosts.cluster.operator.agents()) == 1)
+
+    hosts.cli("job", "requeue", "train")
+    until(lambda: "has the run's outputs" in hosts.cli("job", "submissions", "1"))
+    hosts.agents["a"].start()
+
+    hosts.cli("job", "wait", "train")
+    assert hosts.cli("logs", "train").split()[:-1] == FOUND.split()
+
+
 def test_only_the_owner_can_take_or_remove_results_and_both_can_be_repeated(hosts):
     authority = hosts.cluster.authority
     authority.issue_certificate("ben")

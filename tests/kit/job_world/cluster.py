@@ -44,8 +44,8 @@ class Cluster(VirtualMaster):
         self.random, self.latency_s = random.Random(seed), latency_s
         self.hosts, self.processes = {}, {}
         self.missing_uris = set()
-        # The IDs of the tasks whose outputs no agent can fetch.
-        self.lost_outputs = set()
+        # The IDs of the tasks whose outputs no agent can fetch, for good and for now.
+        self.lost_outputs, self.away_outputs = set(), set()
         self.timeline = []
         super().__init__(
             EventLoop(),

@@ -288,9 +288,10 @@ class Host:
     def _start(self, process):
         container_id = process.spec.container_id
         missing = self.cluster.missing_uris & {each.value for each in process.info.command.uris}
-        for task_id in self.cluster.lost_outputs & {e.task_id for e in process.info.outputs_from}:
-            lost = pb.MissingOutputs(task_id=task_id, reason="removed", is_lost=True)
-            self._input(self._core.on_outputs_missing, container_id, lost)
+        lost, away = self.cluster.lost_outputs, self.cluster.away_outputs
+        for task_id in (lost | away) & {each.task_id for each in process.info.outputs_from}:
+            found = pb.MissingOutputs(task_id=task_id, reason="removed", is_lost=task_id in lost)
+            self._input(self._core.on_outputs_missing, container_id, found)
             missing = {task_id}
         if process.signals or missing:
             process.failed = bool(missing)

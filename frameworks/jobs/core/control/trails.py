@@ -29,6 +29,9 @@ from mesos_py.model.task_states import TASK_ERROR, TASK_FINISHED
 from mesos_py.v1.types_pb2 import OutputSource, TaskInfo, TaskStatus
 
 _RECHECK_S: Final = 1.0
+# The pause after a launch that could not get its outputs, which grows with the length of the outage.
+_MIN_PAUSE_S: Final = 10.0
+_MAX_PAUSE_S: Final = 600.0
 # An agent that is away for less than this is probably restarting.
 _NOTIFY_AFTER_S: Final = 300.0
 
@@ -38,6 +41,10 @@ def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> TaskStat
     run = job.runs.get(attempt.run)
     if run is not None and status.missing_outputs.is_lost:
         return _on_lost(s, job, run, attempt, status)
+    if task_id := status.missing_outputs.task_id:
+        since_s, _ = s.unavailable_outputs.get(task_id, (s.now_s, 0.0))
+        pause_s = min(max(s.now_s - since_s, _MIN_PAUSE_S), _MAX_PAUSE_S)
+        s.unavailable_outputs[task_id] = since_s, s.now_s + pause_s
     if status.agent_unfit:
         return status  # The agent has emptied the sandbox.
     # A member that has succeeded runs again if its gang restarts.
@@ -99,7 +106,7 @@ def add_sources(s: State, job: Job, attempt: Attempt, info: TaskInfo) -> None:
 
 def _choose(s: State, job: Job, run: Run, trail: Trail) -> OutputSource | None:
     """Return the newest outputs, or the newest within reach if nobody waits for the others."""
-    usable = (each for each in trail.sources if trail.is_awaited or each[2] not in s.absent_agents)
+    usable = (each for each in trail.sources if trail.is_awaited or not _is_away(s, each))
     chosen = next(usable, None)
     if trail.sources and chosen is not trail.sources[0]:
         _warn(s, job, run, trail, trail.sources[0], "are out of reach", chosen)
@@ -138,14 +145,16 @@ def _parent_source(s: State, job: Job, run: Run, index: int) -> list[str] | None
 
 def withhold(s: State, job: Job) -> None:
     """Keep the indices whose outputs are on an absent agent from starting."""
-    if not s.absent_agents or not (job.trails or (job.submission and job.submission.outputs_from)):
+    has_sources = job.trails or (job.submission and job.submission.outputs_from)
+    if not (has_sources and (s.absent_agents or s.unavailable_outputs)):
         return
     for want in list(job.wants):
         if (run := want.run) is None:
             continue
         reasons = {slot.instance: _obstacle(s, job, run, slot.instance) for slot in want.slots}
         if not (reason := next(filter(None, reasons.values()), "")):
-            run.awaiting_s = math.inf
+            if not s.unavailable_outputs:
+                run.awaiting_s = math.inf
             continue
         held = [(index, index) for index, text in reasons.items() if text]
         if want.is_gang or len(held) == len(reasons):
@@ -162,20 +171,31 @@ def withhold(s: State, job: Job) -> None:
 
 def _obstacle(s: State, job: Job, run: Run, index: int) -> str:
     """Return why an index cannot get its outputs now, or ""."""
-    if (trail := job.trails.get((run.number, index))) is not None and _is_awaited(s, trail):
+    trail = job.trails.get((run.number, index))
+    if trail is not None and _is_awaited(s, trail) and _must_wait(s, trail.sources[0]):
         return (
             f"waits for {agent_name(trail.sources[0][3])}, which is out of contact and has the "
             f"run's outputs; to start without them, use "
             f"`{outages.owner_command(texts.handle(job, run))}`"
         )
-    if (parent := _parent_source(s, job, run, index)) and parent[2] in s.absent_agents:
+    if (parent := _parent_source(s, job, run, index)) and _must_wait(s, parent):
         host = agent_name(parent[3])
         return f"waits for {host}, which is out of contact and has the outputs of --from"
     return ""
 
 
 def _is_awaited(s: State, trail: Trail) -> bool:
-    return trail.is_awaited and bool(trail.sources) and trail.sources[0][2] in s.absent_agents
+    return trail.is_awaited and bool(trail.sources) and _is_away(s, trail.sources[0])
+
+
+def _is_away(s: State, source: list[str]) -> bool:
+    return source[2] in s.absent_agents or source[0] in s.unavailable_outputs
+
+
+def _must_wait(s: State, source: list[str]) -> bool:
+    """Return whether it is pointless to launch a task that needs these outputs now."""
+    _, retry_s = s.unavailable_outputs.get(source[0], (0.0, -math.inf))
+    return source[2] in s.absent_agents or s.now_s < retry_s
 
 
 def stop_waiting(s: State, job: Job) -> int:

@@ -129,6 +129,8 @@ class State:
         self.rewind = Rewind(records)
         self.frameworks: dict[str, Framework] = {}
         self.absent_agents: set[str] = set()
+        # For each task whose outputs an agent could not fetch: since when, and when to try again.
+        self.unavailable_outputs: dict[str, tuple[float, float]] = {}
         self.is_disk_full = False
         # The names of the master's uploads, if the master has listed them for this round.
         self.stored_uploads: set[str] | None = None

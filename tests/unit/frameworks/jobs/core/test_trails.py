@@ -133,6 +133,26 @@ def test_run_waits_for_the_agent_with_its_outputs_and_says_so(world, fails_over)
     assert "warning" not in world.get(number)
 
 
+@pytest.mark.parametrize("is_back", [True, False])
+def test_run_waits_for_outputs_on_an_agent_that_has_left_and_seldom_tries(world, is_back):
+    number, [first] = started(world, "train", **OUT)
+    world.away_outputs.add(first.task_id)
+    restart(world, number)
+    world.run_for(3600)
+    assert len(world.launches()) < 16
+    assert "has the run's outputs" in world.get(number)["message"]
+    assert world.happened() == ["waits for an unreachable agent"]
+
+    if is_back:
+        world.away_outputs.clear()
+        world.add_host()
+    else:
+        world.post(world.get(number)["job"], "requeue-unreachable")
+    world.run_for(10)
+
+    assert sources(*world.alive()) == [(first.task_id, True)] * is_back
+
+
 def test_owner_can_stop_waiting_for_outputs(world):
     number, _ = stop_and_cut_off(world)
     restart(world, number)
