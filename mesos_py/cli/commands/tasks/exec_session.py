@@ -61,6 +61,8 @@ class Input:
 
     def __init__(self, fd: int | None, *, terminal: bool = False) -> None:
         self._fd = fd
+        # Why the input could not be read, if so.
+        self.failure: MesosPyError | None = None
         self._terminal = terminal
         self._wakeup = asyncio.Event()
         self._readable = False
@@ -105,7 +107,8 @@ class Input:
             return None
         except OSError as error:
             if not self._terminal and not os.isatty(self._fd):
-                raise MesosPyError(f"cannot read stdin: {error.strerror}") from None
+                self.failure = MesosPyError(f"cannot read stdin: {error.strerror}")
+                raise self.failure from None
             data = b""  # The terminal was closed.
         if not data:
             self._fd = None
@@ -244,6 +247,9 @@ class Agent:
                 # The command may exit before its input is attached.
                 if response.status != 404:
                     await self._expect_status(200, response)
+        # aiohttp reports an error in the request's body as a broken connection.
+        if given.failure is not None:
+            raise given.failure
 
     async def _open_stream(self, call: Call, headers: dict[str, str]) -> aiohttp.ClientResponse:
         try:
