@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import posixpath
 import stat
 import threading
 from collections.abc import AsyncGenerator, Callable, Generator, Iterator
@@ -17,14 +16,14 @@ from typing import Final
 from agent.api.access.sandboxes import SandboxDenied
 from agent.os_level.sandbox import closing, open_directory
 from agent.sandboxes.logfile import LogFile
-from agent.sandboxes.result_trees import Entry, Role, Tree
+from agent.sandboxes.result_trees import Tree
 from agent.sandboxes.results import Kept
 from agent.venvs import SHARED_LINK
 from mesos_py.errors import MesosPyError, NotFound, Refused
 from mesos_py.model.output_paths import NOT_WRITTEN
 from mesos_py.model.project_files import VENV
-from mesos_py.model.sandbox_archive import CHANGED, GIVEN, MAX_DEPTH, OUTPUTS, Kind, Record
-from mesos_py.model.task_output import ALTERED, FILES, describe_gap, reuse_response_buffers
+from mesos_py.model.sandbox_archive import GIVEN, MAX_DEPTH, OUTPUTS, Kind, Record
+from mesos_py.model.task_output import ALTERED, describe_gap, reuse_response_buffers
 from mesos_py.v1.agent_pb2 import LogChunk
 
 CHUNK_BYTES: Final = 1024 * 1024
@@ -61,37 +60,30 @@ class Archiver:
     def outputs(self, path: str, kept: Kept, kind: str) -> Iterator[Record]:
         """Yield the outputs of the sandbox at `path`. Blocks.
 
-        `kind` is OUTPUTS, GIVEN or CHANGED from `sandbox_archive`.
+        `kind` is one of the virtual paths in `sandbox_archive`.
         """
         tree = Tree(path, kept, self._open_folder)
         with self.open_directory([]) as fd:
             yield _head(Kind.DIRECTORY, b"", os.fstat(fd))
-        unmatched, has_files = set(kept.patterns), False
-        # The folders that lead to the current entry, of which the first `sent` have been yielded.
-        folders: list[Entry] = []
-        sent = 0
-        for entry in tree.walk(tree.patterns(), only_declared=bool(kept.patterns)):
-            del folders[len(entry.parts) - 1 :]
-            yield from repeat(Record(Kind.END), sent - len(folders))
-            sent = min(sent, len(folders))
+        patterns, unmatched, has_files, depth = tree.patterns(), set(kept.patterns), False, 0
+        for entry in tree.outputs(list(patterns), kind):
+            yield from repeat(Record(Kind.END), depth - len(entry.parts) + 1)
+            depth = len(entry.parts) - (not entry.is_entered)
             if entry.is_entered:
-                folders.append(entry)
-            if not _is_selected(tree, entry, kept, kind):
+                yield _head(Kind.DIRECTORY, os.fsencode(entry.parts[-1]), entry.found)
                 continue
-            yield from (
-                _head(Kind.DIRECTORY, os.fsencode(e.parts[-1]), e.found) for e in folders[sent:]
-            )
-            sent = len(folders)
-            # An upload creates a project's output folders, so those prove nothing.
-            if not entry.is_entered:
-                has_files = True
-                unmatched.difference_update(entry.declared)
-                yield from self._output(tree, entry)
-        yield from repeat(Record(Kind.END), sent)
+            # An upload creates a project's output folders, so only other entries prove something.
+            has_files = True
+            unmatched.difference_update(patterns[each] for each in entry.declared)
+            if target := tree.relative_target(entry):
+                yield Record(Kind.LINK, os.fsencode(entry.parts[-1]), os.fsencode(target))
+            else:
+                yield from self._entry(entry.parent, entry.found.st_mode, entry.parts, depth + 1)
+        yield from repeat(Record(Kind.END), depth)
         for each in sorted(unmatched) if kind == OUTPUTS else ():
             yield from _missing(os.fsencode(each.partition("/")[0]), f"{NOT_WRITTEN}: {each}")
         if kind == GIVEN and not has_files:
-            raise NotFound("outputs", ", ".join(kept.patterns), "the task wrote no file")
+            raise NotFound("outputs", ", ".join(kept.patterns) or "*", "the task wrote no file")
         yield Record(Kind.END)
 
     @contextlib.contextmanager
@@ -103,14 +95,6 @@ class Archiver:
             except (SandboxDenied, MesosPyError) as error:
                 raise OSError(str(error)) from error
             yield fd
-
-    def _output(self, tree: Tree, entry: Entry) -> Iterator[Record]:
-        parts, name = entry.parts, os.fsencode(entry.parts[-1])
-        if (target := tree.target_of(entry)) and os.readlink(name, dir_fd=entry.parent)[:1] == b"/":
-            # The sandbox's own path means nothing where the copy goes.
-            relative = posixpath.relpath(f"/{target}", "/" + "/".join(parts[:-1]))
-            return iter([Record(Kind.LINK, name, os.fsencode(relative))])
-        return self._entry(entry.parent, entry.found.st_mode, parts, len(parts))
 
     def _directory(self, fd: int, name: bytes, parts: list[str], depth: int) -> Iterator[Record]:
         yield _head(Kind.DIRECTORY, name, os.fstat(fd))
@@ -143,18 +127,6 @@ class Archiver:
             except OSError as error:
                 records = _missing(name, f"cannot be read: {error.strerror}")
             yield from records
-
-
-def _is_selected(tree: Tree, entry: Entry, kept: Kept, kind: str) -> bool:
-    if entry.role is Role.LOG:
-        # Reading a log also reads its rotated parts.
-        return kind == OUTPUTS and entry.parts[0] in FILES
-    if kept.patterns:
-        return bool(entry.declared) and (kind != CHANGED or entry.role is Role.RESULT)
-    # Sockets, and the links to secrets and volumes, are no results that a copy could lack.
-    mode = entry.found.st_mode
-    has_data = stat.S_ISREG(mode) or stat.S_ISDIR(mode) or bool(tree.target_of(entry))
-    return entry.role is Role.RESULT and has_data
 
 
 def _type_of(entry: os.DirEntry[str]) -> int:

@@ -60,7 +60,12 @@ OPEN_RETRY_S: Final = 0.1
 UNKNOWN_TASK_POLLS: Final = 20
 _NO_SANDBOX: Final = "has no sandbox on this agent"
 
-_OUTPUT_ARCHIVES: Final = (sandbox_archive.OUTPUTS, sandbox_archive.GIVEN, sandbox_archive.CHANGED)
+_OUTPUT_ARCHIVES: Final = (
+    sandbox_archive.OUTPUTS,
+    sandbox_archive.GIVEN,
+    sandbox_archive.CARRIED,
+    sandbox_archive.CHANGED,
+)
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -321,7 +326,7 @@ class FileService(AgentFilesServicer):
             )
             needs_results = path not in FILES
             if needs_results:
-                self._require_results(key, container_id)
+                self._require_results(key, container_id, wants_outputs=wants_outputs)
             if not wants_outputs:
                 yield from archiver.records(parts)
             elif (kept := self._kept(container_id)) is None:
@@ -334,9 +339,9 @@ class FileService(AgentFilesServicer):
                 yield from archiver.outputs("/".join((self._work_dir, *where)), kept, request.path)
             if needs_results:
                 # The files may have been removed during the copy.
-                self._require_results(key, container_id)
+                self._require_results(key, container_id, wants_outputs=wants_outputs)
 
-    def _require_results(self, key: TaskKey, container_id: str) -> None:
+    def _require_results(self, key: TaskKey, container_id: str, *, wants_outputs: bool) -> None:
         if (removal := self._removals.of_container(container_id)) is not None:
             when = _format_timestamp(removal.at_wall_s)
             raise NotFound("task", key[1], f"its sandbox was removed at {when}")
@@ -344,6 +349,8 @@ class FileService(AgentFilesServicer):
             when = _format_timestamp(kept.removed_wall_s)
             reason = f"its results were removed at {when}, because the agent's disk was full"
             raise NotFound("task", key[1], f"{reason}; its logs are kept")
+        if wants_outputs and kept is not None and kept.has_lost_outputs:
+            raise NotFound("task", key[1], "its outputs have passed to a later attempt")
 
     async def _follow(
         self,

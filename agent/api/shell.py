@@ -99,7 +99,7 @@ class Sandboxes(Protocol):
 
     def starting(self, spec: ContainerSpec) -> None: ...
 
-    def results_of(self, parts: tuple[str, ...]) -> pb.TaskResults | None: ...
+    def settle(self, parts: tuple[str, ...], *, has_succeeded: bool) -> pb.TaskResults | None: ...
 
     def discard_files(self, parts: tuple[str, ...]) -> None: ...
 
@@ -367,8 +367,12 @@ class Shell:
         exit = unfit.explain(exit)
         if exit.is_unfit:
             self._sandboxes.discard_files(sandbox)
-        elif sandbox and (results := self._sandboxes.results_of(sandbox)) is not None:
-            exit = exit._replace(results=results)
+        elif (executor := self.core.state.containers.get(container_id)) is not None:
+            # A program that saves a checkpoint when it is stopped often exits with 0.
+            has_succeeded = exit.status == 0 and not executor.killed and executor.cause is None
+            exit = exit._replace(
+                results=self._sandboxes.settle(sandbox, has_succeeded=has_succeeded)
+            )
         self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)
         self._sandboxes.ended(sandbox)

@@ -113,7 +113,7 @@ async def wire(
     )
     stack.callback(shell.close)
     files = _file_service(stack, base, core, sandboxes, registration)
-    executors, fetcher = ExecutorStreams(shell), _fetcher(base, shell)
+    executors, fetcher = ExecutorStreams(shell), _fetcher(base, shell, sandboxes)
 
     loopback = await _private_loopback(stack, base, core, shutdown)
     launcher = _posix_launcher(base, shell, fetcher, sandboxes, loopback)
@@ -254,11 +254,11 @@ def _file_service(
     return files
 
 
-def _fetcher(base: Foundation, shell: Shell) -> Fetcher:
+def _fetcher(base: Foundation, shell: Shell, sandboxes: SandboxManager) -> Fetcher:
     uploads = partial(from_leader, base.detector, base.identity)
     fetcher = Fetcher(str(base.work_dir), base.flags.fetcher_limits(), base.metrics, uploads)
     fetcher.outputs = partial(from_cluster, base.detector, base.identity)
-    fetcher.on_missing = shell.outputs_missing
+    fetcher.link_outputs, fetcher.on_missing = sandboxes.link_outputs, shell.outputs_missing
     return fetcher
 
 

@@ -36,11 +36,11 @@ from agent.sharing.slots import FairSlots
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
+from mesos_py.model.sandbox_archive import CARRIED, CHANGED
 from mesos_py.model.task_input import UPLOAD_PREFIX
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
-from mesos_py.v1.agent_pb2 import OutputsRequest
 from mesos_py.v1.transfer_pb2 import GetUploadRequest
 from mesos_py.v1.types_pb2 import CommandInfo, MissingOutputs, OutputSource
 
@@ -74,6 +74,7 @@ class Fetcher:
 
     Attributes:
         outputs: Streams the outputs of earlier tasks.
+        link_outputs: Links outputs that are on this agent, and returns whether it has. Blocks.
         on_missing: Called with a container's ID before its fetch fails for lack of outputs.
     """
 
@@ -81,6 +82,7 @@ class Fetcher:
         self, work_dir: str, limits: Limits, metrics: Metrics, uploads: UploadSource | None = None
     ) -> None:
         self.outputs: outputs.OutputsSource | None = None
+        self.link_outputs: Callable[[ContainerSpec, OutputSource, str], bool] = lambda *_: False
         self.on_missing: Callable[[str, MissingOutputs], None] = lambda *_: None
         self._uploads = uploads
         self._work_dir = work_dir
@@ -196,7 +198,10 @@ class Fetcher:
             directory = stack.enter_context(sandbox.closing(made))
             opened = sandbox.open_output(directory, sandbox.STDERR, user.uid, user.gid)
             stderr = stack.enter_context(sandbox.closing(opened))
-            yield _Destination(directory, stderr, spec.container_id, spec.user, turns)
+            destination = _Destination(directory, stderr, spec.container_id, spec.user, turns)
+            # If the fetch fails or the agent dies, readers should see empty output, not an error.
+            destination.make_stdout()
+            yield destination
 
     async def _fill(self, spec: ContainerSpec, user: User, destination: _Destination) -> None:
         """Fetch a task's inputs, and then the outputs of its earlier attempt."""
@@ -209,7 +214,9 @@ class Fetcher:
             await self._restore(spec, source, user, destination)
         end_ns = await asyncio.to_thread(_next_tick_ns, os.dup(destination.directory))
         for source in (each for each in sources if each.is_own):
-            await self._restore(spec, source, user, destination)
+            kind = CHANGED if outputs.request_for(spec, source).only_changed else CARRIED
+            if not await asyncio.to_thread(self.link_outputs, spec, source, kind):
+                await self._restore(spec, source, user, destination)
         spec.inputs.set(start_ns, end_ns)
 
     async def _restore(
@@ -221,13 +228,14 @@ class Fetcher:
         stored these files.
         """
         theirs, ours = socket.socketpair()
-        item = outputs.item_for(source, theirs.fileno())
+        item = outputs.item_for(spec, source, theirs.fileno())
         with theirs, ours:
             if self.outputs is None:
                 raise FetchFailed(item, "source", "the tasks of a task group cannot get outputs")
-            request = OutputsRequest(framework_id=spec.framework_id, task_id=spec.executor_id)
-            request.source.CopyFrom(source)
-            patience_s = self._limits.stall_timeout_s / 2
+            request, patience_s = (
+                outputs.request_for(spec, source),
+                self._limits.stall_timeout_s / 2,
+            )
             sending = asyncio.create_task(outputs.send(self.outputs, request, ours, patience_s))
             job = _job([item], user, sys.maxsize)
             job["sandbox"], destination.turns.left_s = destination.directory, math.inf
@@ -258,9 +266,6 @@ class Fetcher:
         text = f"cannot fetch {uri}: {reason}"
         destination.report(text)
         log.warning("fetch failed", container=destination.container_id, uri=uri, why=reason)
-        # Log readers should see empty output rather than a missing file.
-        with contextlib.suppress(OSError):
-            destination.make_stdout()
         return Refused(text, uri=uri, why=reason)
 
     async def _fetch_all(self, command: CommandInfo, user: User, destination: _Destination) -> None:
@@ -436,8 +441,7 @@ class _Destination:
             os.write(self.stderr, f"fetcher: {text}\n".encode("utf-8", "replace"))
 
     def make_stdout(self) -> None:
-        if self.directory is None:
-            return
+        assert self.directory is not None
         found = os.fstat(self.stderr)
         os.close(sandbox.open_output(self.directory, sandbox.STDOUT, found.st_uid, found.st_gid))
 

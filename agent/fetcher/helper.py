@@ -183,7 +183,7 @@ def _restore(item: Item, tree: Tree, reporter: _Reporter) -> None:
     assert item["source"] is not None
     try:
         with open(item["source"], "rb") as stream:  # noqa: PTH123
-            Restorer(sandbox_archive.read(stream), tree, progress, skipped).run()
+            Restorer(sandbox_archive.read(stream), tree, progress, skipped).run(item["exclude"])
     except MesosPyError as error:
         raise _Failure("source", error.message) from None
     except UnsafeEntry as error:

@@ -33,6 +33,8 @@ class Item(TypedDict):
     upload: NotRequired[bool]
     # Whether `source` is a socket that delivers a sandbox archive with another task's outputs.
     outputs: NotRequired[bool]
+    # The patterns of the paths to leave out of those outputs.
+    exclude: NotRequired[list[str]]
 
 
 def is_remote(item: Item) -> bool:

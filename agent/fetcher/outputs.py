@@ -14,6 +14,7 @@ from typing import Final
 
 import grpc.aio
 
+from agent.core.state.effects import ContainerSpec
 from agent.fetcher.job import Item
 from agent.fetcher.uploads import RETRY_S
 from mesos_py.base.address import parse_address
@@ -93,8 +94,23 @@ async def _read_from_agent(place: OutputsReply, identity: Identity) -> AsyncGene
             raise rpc.from_rpc_error(error, f"agent at {address}") from None
 
 
-def item_for(source: OutputSource, fd: int) -> Item:
+def request_for(spec: ContainerSpec, source: OutputSource) -> OutputsRequest:
+    """Return the request for one of a task's sources."""
+    assert spec.task is not None
+    # A member's copies of its leader's older files must not replace the leader's new ones.
+    only_changed = source.is_own and any(each.is_leader for each in spec.task.outputs_from)
+    return OutputsRequest(
+        framework_id=spec.framework_id,
+        task_id=spec.executor_id,
+        source=source,
+        only_changed=only_changed,
+    )
+
+
+def item_for(spec: ContainerSpec, source: OutputSource, fd: int) -> Item:
     """Return the item with which the fetcher subprocess reads outputs from a socket."""
+    assert spec.task is not None
+    earlier = [each for each in spec.task.outputs_from if each.is_own or each.is_leader]
     return Item(
         uri="",
         shown=f"the outputs of task {source.task_id}",
@@ -104,6 +120,8 @@ def item_for(source: OutputSource, fd: int) -> Item:
         checksum=None,
         source=fd,
         outputs=True,
+        # Another run's checkpoints must not return after an earlier attempt has deleted them.
+        exclude=list(spec.task.outputs) if earlier and source not in earlier else [],
     )
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from agent.fetcher.archives import write_all
 from agent.fetcher.tree import Tree, UnsafeEntry
+from mesos_py.model.output_paths import Selection
 from mesos_py.model.sandbox_archive import Kind, Record, malformed
 
 
@@ -28,10 +29,13 @@ class Restorer:
         self._progress, self._skipped = progress, skipped
         self._written = 0
 
-    def run(self) -> None:
-        """Write the archive. Raises MesosPyError if it is incomplete, UnsafeEntry or OSError."""
+    def run(self, exclude: Sequence[str]) -> None:
+        """Write the archive, without the paths that the patterns in `exclude` select.
+
+        Raises MesosPyError if the archive is incomplete, UnsafeEntry or OSError.
+        """
         self._next(Kind.DIRECTORY)
-        self._contents([])
+        self._contents([], Selection(exclude))
 
     def _next(self, *expected: Kind) -> Record:
         record = next(self._records, None)
@@ -39,7 +43,7 @@ class Restorer:
             raise malformed("it ends early, or a file changed while it was read")
         return record
 
-    def _contents(self, above: list[str]) -> None:
+    def _contents(self, above: list[str], excluded: Selection) -> None:
         kinds = Kind.FILE, Kind.DIRECTORY, Kind.LINK, Kind.MISSING, Kind.END
         while (record := self._next(*kinds)).kind is not Kind.END:
             parts = [*above, name := os.fsdecode(record.name)]
@@ -47,10 +51,12 @@ class Restorer:
                 raise UnsafeEntry(f"{name!r} is not a file name")
             # Many empty files are progress too.
             self._progress(self._written or 1)
-            if record.kind is Kind.FILE:
+            if (below := excluded.below(name)).matched:
+                self._pass_over(record)
+            elif record.kind is Kind.FILE:
                 self._file(record, parts)
             elif record.kind is Kind.DIRECTORY:
-                self._directory(record, parts)
+                self._directory(record, parts, below)
             elif record.kind is Kind.MISSING:
                 self._skipped("/".join(parts), record.data.decode(errors="replace"))
             else:
@@ -58,6 +64,13 @@ class Restorer:
                     self._tree.symlink(parts, os.fsdecode(record.data))
                 except UnsafeEntry:
                     self._skipped("/".join(parts), "is a link that leads out of the sandbox")
+
+    def _pass_over(self, record: Record) -> None:
+        depth = int(record.kind in (Kind.FILE, Kind.DIRECTORY))
+        while depth:
+            kind = self._next(*Kind).kind
+            depth += (kind in (Kind.FILE, Kind.DIRECTORY)) - (kind in (Kind.END, Kind.ABORT))
+            self._progress(self._written or 1)
 
     def _file(self, record: Record, parts: list[str]) -> None:
         fd = self._tree.file(parts, record.mode & 0o777)
@@ -70,10 +83,10 @@ class Restorer:
         finally:
             os.close(fd)
 
-    def _directory(self, record: Record, parts: list[str]) -> None:
+    def _directory(self, record: Record, parts: list[str], excluded: Selection) -> None:
         fd = self._tree.directory(parts, record.mode & 0o777)
         try:
-            self._contents(parts)
+            self._contents(parts, excluded)
             _set_time(fd, record)
         finally:
             os.close(fd)

@@ -63,6 +63,7 @@ RESCAN_S: Final = 3600.0
 # How long after start-up to distrust the wall clock, which NTP may not have corrected yet. A date
 # in the future would make every sandbox look old.
 CLOCK_SETTLE_S: Final = 900.0
+_CHECKPOINT_S: Final = 7 * 86_400.0
 
 
 class _Cause(enum.Enum):
@@ -233,6 +234,10 @@ class Collector:
             due = ledger.admit(self.host.uid_of(tenant), incoming_bytes / capacity.bytes, needed)
             self._remove([self._known[x.parts] for x in due if x.age_s >= GRACE_S], now_wall_s)
             return not lacking() or not (due or any(x.size is None for x in self._completed()))
+
+    def paused(self) -> contextlib.AbstractContextManager[object]:
+        """Return a context in which no removal or trim begins."""
+        return self._lock
 
     def discard(self, parts: tuple[str, ...]) -> bool:
         """Remove a sandbox at its owner's request, and return whether it existed.
@@ -466,7 +471,10 @@ class Collector:
     def _holding(self, each: SandboxInfo, size: float, now_wall_s: float) -> Holding:
         age_s = max(0.0, now_wall_s - each.idle_since_wall_s)
         is_result = self._retention.is_trimmed(each)
-        return Holding(each.parts, each.uid, size, age_s, each.published, is_result=is_result)
+        # The agent cannot know whether a run has ended, but few wait for longer than this.
+        is_checkpoint = age_s < _CHECKPOINT_S and self._retention.may_be_resumed(each)
+        holding = Holding(each.parts, each.uid, size, age_s, each.published)
+        return holding._replace(is_result=is_result, is_checkpoint=is_checkpoint)
 
     def _is_freeing_unmeasured(self) -> bool:
         """Return whether unmeasured disk space is about to be freed.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -12,9 +13,9 @@ from typing import Any, Final
 
 from agent.core.state.effects import ContainerSpec
 from agent.core.state.records import Executor
-from agent.os_level import temp_dirs
+from agent.os_level import sandbox, temp_dirs
 from agent.os_level.tree_removal import Trash, mounted_beneath
-from agent.sandboxes import collector, result_trees, rotation
+from agent.sandboxes import collector, linking, result_trees, rotation
 from agent.sandboxes.host import Host
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
@@ -22,8 +23,10 @@ from agent.sandboxes.results import Kept
 from agent.sandboxes.temporary import TempDirs
 from agent.sandboxes.venv_cache import VenvCache
 from agent.volumes.secrets import SecretStore
+from mesos_py.base.ids import check_id
+from mesos_py.errors import InvalidValue
 from mesos_py.telemetry.metrics import Metrics
-from mesos_py.v1.types_pb2 import TaskResults
+from mesos_py.v1.types_pb2 import OutputSource, TaskResults
 
 # How many times an image pull tries to free disk space while sandboxes are still being measured or
 # deleted.
@@ -98,10 +101,41 @@ class SandboxManager:
     def _fetched(self, container_id: str, inputs_ns: tuple[int, int]) -> None:
         self.results.update(container_id, is_fetching=False, inputs_ns=inputs_ns)
 
-    def results_of(self, parts: tuple[str, ...]) -> TaskResults | None:
-        """Describe the results of a container that has ended, if it has any."""
+    def link_outputs(self, spec: ContainerSpec, source: OutputSource, kind: str) -> bool:
+        """Link the outputs of a task's earlier attempt, and return whether they are on this agent.
+
+        Blocks. After a failure, the fetcher copies the outputs, or finds out why it cannot.
+        """
+        if source.framework_id != spec.framework_id or not source.is_own:
+            return False
+        work_dir, runs = str(self._work_dir), (*spec.sandbox[:5], source.task_id, "runs")
+        with contextlib.suppress(OSError, ValueError, InvalidValue), self._collector.paused():
+            check_id("task_id", source.task_id)
+            earlier = self._work_dir.joinpath(*runs, sandbox.LATEST).readlink().name
+            kept = self.results.get(earlier)
+            if kept is None or kept.is_fetching or kept.removed_wall_s or kept.has_lost_outputs:
+                return False
+            with (
+                result_trees.opened(work_dir, (*runs, earlier), kept) as (old, tree),
+                result_trees.opened(work_dir, spec.sandbox, kept) as (new, _),
+            ):
+                if os.fstat(old).st_uid != os.fstat(new).st_uid:
+                    return False
+                linking.link_outputs(tree, tree.outputs(list(tree.patterns()), kind), new)
+            # These outputs may be the fallback for those of a later attempt, which were lost.
+            self.results.update(earlier, is_superseded=False)
+            self.results.update(spec.container_id, predecessor=earlier)
+            return True
+        return False
+
+    def settle(self, parts: tuple[str, ...], *, has_succeeded: bool) -> TaskResults | None:
+        """Record the end of a container that has run, and describe its results, if it has any."""
         if (kept := self.results.get(parts[-1])) is None:
             return None
+        if kept.patterns and has_succeeded:
+            self.results.update(parts[-1], has_succeeded=True)
+        if kept.predecessor:
+            self.results.update(kept.predecessor, is_superseded=True, is_trimmed=False)
         try:
             # The agent owns the sandbox's ancestors, so this path has no link.
             if result_trees.has_only_logs("/".join((str(self._work_dir), *parts))):

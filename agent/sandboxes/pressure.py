@@ -39,6 +39,8 @@ class Holding(NamedTuple):
     # Whether this is a run that keeps its results, or the results and logs of an ended one. Those
     # go last, and only if the agent could otherwise not stay in service.
     is_result: bool = False
+    # Whether a run may be waiting to continue from these results. They go last among their user's.
+    is_checkpoint: bool = False
 
 
 class Relief(NamedTuple):
@@ -90,7 +92,8 @@ class Ledger:
             self._loads[uid] += size
         self._spared: list[Holding] = []
         self.surplus: list[Holding] = []
-        self._results = [each for each in reversed(newest_first) if each.is_result]
+        results = (each for each in reversed(newest_first) if each.is_result)
+        self._results = sorted(results, key=lambda each: each.is_checkpoint)
         for each in (each for each in newest_first if not each.is_result):
             if each.size < left[each.uid]:
                 left[each.uid] -= each.size

@@ -13,7 +13,7 @@ import os
 import posixpath
 import re
 import stat
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import reduce
 from itertools import islice
@@ -23,12 +23,15 @@ from agent.core.tasks.images import SANDBOX
 from agent.os_level import sandbox
 from agent.sandboxes.results import Kept
 from mesos_py.model.output_paths import MAX_PATTERNS, Selection
-from mesos_py.model.sandbox_archive import MAX_DEPTH
+from mesos_py.model.sandbox_archive import CHANGED, MAX_DEPTH, OUTPUTS
+from mesos_py.model.task_output import FILES
 from mesos_py.v1.types_pb2 import TaskResults
 
 # A task's results are counted on the event loop, which must not stall.
 MAX_COUNTED: Final = 10_000
 _MAX_NAMES: Final = 5
+# Ends the search in a sandbox whose links form a cycle.
+_MAX_LINKED_PATTERNS: Final = 32 * MAX_PATTERNS
 _LOG: Final = re.compile(r"std(out|err)(\.[0-9]+)?")
 _CACHE_NAMES: Final = frozenset({"__pycache__", ".cache"})
 # The entries by which a virtual environment, a conda environment and a cache identify themselves.
@@ -54,6 +57,7 @@ class Entry(NamedTuple):
 
     Attributes:
         declared: The declared patterns that select the entry.
+        beyond: For a link, the patterns that continue through it, each with its remaining part.
         is_entered: Whether the entry is a folder, and the walk continues with its contents.
     """
 
@@ -63,6 +67,7 @@ class Entry(NamedTuple):
     role: Role
     declared: Sequence[str]
     is_entered: bool = False
+    beyond: Sequence[tuple[str, str]] = ()
 
 
 class Tree:
@@ -87,7 +92,8 @@ class Tree:
                 except FileNotFoundError:
                     continue
                 is_folder = stat.S_ISDIR(found.st_mode)
-                may_be_declared = below.includes(is_folder=is_folder)
+                beyond = below.rests() if stat.S_ISLNK(found.st_mode) else ()
+                may_be_declared = below.includes(is_folder=is_folder) or bool(beyond)
                 if not above and not is_folder and _LOG.fullmatch(each.name):
                     yield Entry(fd, parts, found, Role.LOG, below.matched)
                     continue
@@ -96,7 +102,7 @@ class Tree:
                 role = Role.INPUT if self._kept.is_input(found) else Role.RESULT
                 if not below.matched and (is_in_cache or (is_folder and _is_cache(fd, each.name))):
                     role = Role.CACHE
-                entry = Entry(fd, parts, found, role, below.matched)
+                entry = Entry(fd, parts, found, role, below.matched, beyond=beyond)
                 is_wanted = is_folder and (role is not Role.CACHE or may_be_declared)
                 with contextlib.ExitStack() as stack:
                     inner = None
@@ -111,19 +117,59 @@ class Tree:
                         is_cache = role is Role.CACHE
                         yield from self._walk(inner, parts, below, only, is_in_cache=is_cache)
 
-    def patterns(self) -> list[str]:
-        """Return the declared patterns, and the targets of links such as `best.pt -> ck/9.pt`."""
-        found = list(self._kept.patterns)
-        pending = found.copy()
+    def patterns(self) -> dict[str, str]:
+        """Return the patterns of all outputs, each with the declared pattern that it stands for.
+
+        Links add patterns. With `latest -> runs/9`, the declared `latest/w` adds `runs/9/w`, and
+        `latest` itself, which stands for no pattern.
+        """
+        found = {each: each for each in self._kept.patterns}
+        pending, passages = list(found), set[str]()
         while pending:
             known = len(found)
             for each in self.walk(pending, only_declared=True):
-                if each.declared and (target := self.target_of(each)):
-                    is_known = reduce(Selection.below, target.split("/"), Selection(found)).matched
-                    if not is_known and len(found) < 2 * MAX_PATTERNS:
-                        found.append(glob.escape(target))
-            pending = found[known:]
+                if (target := self.target_of(each)) and len(found) < _MAX_LINKED_PATTERNS:
+                    if not (passages.issuperset(each.declared) or _selects(found, target)):
+                        found[glob.escape(target)] = ""
+                    for pattern, rest in each.beyond:
+                        if (own := glob.escape("/".join(each.parts))) not in found:
+                            found[own] = ""
+                            passages.add(own)
+                        found.setdefault(f"{glob.escape(target)}/{rest}", found[pattern])
+            pending = list(found)[known:]
         return found
+
+    def outputs(self, patterns: Sequence[str], kind: str) -> Iterator[Entry]:
+        """Yield the entries of an archive of this `kind`, each after the folders above it."""
+        # The folders above the current entry, of which the first `sent` have been yielded.
+        folders: list[Entry] = []
+        sent = 0
+        for entry in self.walk(patterns, only_declared=bool(patterns)):
+            del folders[len(entry.parts) - 1 :]
+            sent = min(sent, len(folders))
+            if entry.is_entered:
+                folders.append(entry)
+            if self._is_selected(entry, kind):
+                yield from folders[sent:]
+                sent = len(folders)
+                if not entry.is_entered:
+                    yield entry
+
+    def _is_selected(self, entry: Entry, kind: str) -> bool:
+        if entry.role is Role.LOG:
+            # Reading a log also reads its rotated parts.
+            return kind == OUTPUTS and entry.parts[0] in FILES
+        if self._kept.patterns:
+            return bool(entry.declared) and (kind != CHANGED or entry.role is Role.RESULT)
+        # Sockets, and the links to secrets and volumes, are no results that a copy could lack.
+        mode = entry.found.st_mode
+        has_data = stat.S_ISREG(mode) or stat.S_ISDIR(mode) or bool(self.target_of(entry))
+        return entry.role is Role.RESULT and has_data
+
+    def relative_target(self, entry: Entry) -> str:
+        """Like `target_of`, but relative to the link, so that it holds wherever a copy goes."""
+        target = self.target_of(entry)
+        return target and posixpath.relpath(f"/{target}", "/" + "/".join(entry.parts[:-1]))
 
     def target_of(self, entry: Entry) -> str:
         """Return the path in the sandbox to which a link leads, or else ""."""
@@ -157,7 +203,7 @@ class Tree:
         )
 
     def trim(self, remove: Callable[[int, str], None]) -> float:
-        """Remove all but the results, the declared outputs and the logs.
+        """Remove all but the results, the logs, and the outputs unless they are superseded.
 
         `remove` is called with the parent and the name. Returns when a result was last written.
         """
@@ -165,8 +211,13 @@ class Tree:
             self.strip(remove)
             return 0.0
         newest_wall_s, folders = 0.0, []
-        for each in self.walk(self.patterns()):
-            if each.role in (Role.RESULT, Role.LOG):
+        for each in self.walk(list(self.patterns())):
+            is_dropped = self._kept.is_superseded and each.declared and each.role is not Role.LOG
+            if is_dropped and each.is_entered:
+                folders.append(each.parts)
+            elif is_dropped:
+                remove(each.parent, each.parts[-1])
+            elif each.role in (Role.RESULT, Role.LOG):
                 newest_wall_s = max(newest_wall_s, each.found.st_mtime)
             elif each.declared:
                 continue
@@ -186,6 +237,10 @@ class Tree:
             for each in entries:
                 if not (_LOG.fullmatch(each.name) and each.is_file(follow_symlinks=False)):
                     remove(fd, each.name)
+
+
+def _selects(patterns: Iterable[str], path: str) -> bool:
+    return bool(reduce(Selection.below, path.split("/"), Selection(patterns)).matched)
 
 
 def has_only_logs(path: str) -> bool:

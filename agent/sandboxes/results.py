@@ -37,6 +37,10 @@ class Kept(NamedTuple):
             file system. Empty if the task has no inputs.
         is_trimmed: Whether the sandbox has been reduced to its results and logs.
         removed_wall_s: When a full disk made the agent remove the results, or 0.
+        has_succeeded: Whether a task with outputs is known to need no further attempt.
+        predecessor: The container on this agent whose outputs the task started with, or "".
+        is_superseded: Whether a later attempt has run with these outputs. A trim then removes them.
+        has_lost_outputs: Whether such a trim has begun.
     """
 
     patterns: Sequence[str] = ()
@@ -44,6 +48,15 @@ class Kept(NamedTuple):
     inputs_ns: Sequence[int] = ()
     is_trimmed: bool = False
     removed_wall_s: float = 0.0
+    has_succeeded: bool = False
+    predecessor: str = ""
+    is_superseded: bool = False
+    has_lost_outputs: bool = False
+
+    @property
+    def may_be_resumed(self) -> bool:
+        """Whether the sandbox may have the checkpoint of a run that waits for its next attempt."""
+        return bool(self.patterns) and not (self.has_succeeded or self.is_superseded)
 
     def is_input(self, found: os.stat_result) -> bool:
         """Return whether a file is still as the fetcher left it.

@@ -44,6 +44,10 @@ class Retention:
         kept = self._results.get(each.container_id)
         return kept is not None and not kept.is_trimmed
 
+    def may_be_resumed(self, each: SandboxInfo) -> bool:
+        kept = self._results.get(each.container_id)
+        return kept is not None and kept.may_be_resumed
+
     def has_expired(self, each: SandboxInfo, now_wall_s: float, max_age_s: float) -> bool:
         """Return whether a sandbox has results whose retention period has passed."""
         is_old = min(now_wall_s - each.idle_since_wall_s, max_age_s) >= self._period_s
@@ -58,6 +62,8 @@ class Retention:
             return False
         is_large = each.size is not None and each.size.bytes >= _MIN_STRIPPED_BYTES
         if not kept.is_trimmed:
+            if kept.is_superseded:
+                self._results.update(each.container_id, has_lost_outputs=True)
             self._start(each, partial(self._trim, each, kept, now_wall_s))
         elif is_early and is_large and not kept.removed_wall_s:
             # Record it first, so that no reader takes a part of the results for all of them.

@@ -62,6 +62,11 @@ class Selection:
         )
         return Selection(left, depth + 1)
 
+    def rests(self) -> list[tuple[str, str]]:
+        """Return each pattern that continues below this entry, with the part that remains."""
+        unmatched = (each for each in self._patterns if each not in self.matched)
+        return [(each, each.split("/", self._depth)[-1]) for each in unmatched]
+
     def includes(self, *, is_folder: bool) -> bool:
         """Return whether this entry is an output, or a folder that may contain one."""
         return bool(self._patterns if is_folder else self.matched)

@@ -25,8 +25,10 @@ PREFIX: Final = "/archive/1/"
 # The virtual path of an archive of the sandbox that has only the outputs and the logs. If a task
 # declares no outputs, they are the files that the task has created or changed.
 OUTPUTS: Final = PREFIX + "/outputs"
-# Archives for another task, without the logs: all outputs, and only those that the task wrote.
+# Archives for another task, without the logs. GIVEN is for another run, and fails if it would have
+# no file. CARRIED is for the next attempt, and CHANGED has only the outputs that the task wrote.
 GIVEN: Final = PREFIX + "/given"
+CARRIED: Final = PREFIX + "/carried"
 CHANGED: Final = PREFIX + "/changed"
 MAX_DEPTH: Final = 100
 _MAX_DATA_BYTES: Final = 64 << 20

@@ -1424,10 +1424,13 @@ class OutputsRequest(_message.Message):
     TASK_ID_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     RELAY_FIELD_NUMBER: _builtins.int
+    ONLY_CHANGED_FIELD_NUMBER: _builtins.int
     framework_id: _builtins.str
     task_id: _builtins.str
     relay: _builtins.bool
     """Whether the master itself should send the outputs."""
+    only_changed: _builtins.bool
+    """Whether to leave out the outputs that the source was given and did not change."""
     @_builtins.property
     def source(self) -> _types_pb2.OutputSource: ...
     def __init__(
@@ -1437,10 +1440,11 @@ class OutputsRequest(_message.Message):
         task_id: _builtins.str = ...,
         source: _types_pb2.OutputSource | None = ...,
         relay: _builtins.bool = ...,
+        only_changed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "relay", b"relay", "source", b"source", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["framework_id", b"framework_id", "only_changed", b"only_changed", "relay", b"relay", "source", b"source", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2596,7 +2596,8 @@ class TaskInfo(_message.Message):
     @_builtins.property
     def outputs_from(self) -> _containers.RepeatedCompositeFieldContainer[Global___OutputSource]:
         """Only for a command task: the tasks whose outputs it finds in its sandbox when it starts. They
-        replace the files of `command.uris`, and of earlier entries, that have the same paths.
+        replace the files of `command.uris`, and of earlier entries, that have the same paths. If the
+        list has an earlier attempt, the other entries supply no path that `outputs` selects.
         """
 
     def __init__(
@@ -2656,14 +2657,17 @@ class OutputSource(_message.Message):
     FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
     AGENT_ID_FIELD_NUMBER: _builtins.int
     IS_OWN_FIELD_NUMBER: _builtins.int
+    IS_LEADER_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     framework_id: _builtins.str
     """These may be empty if the master's history has the task."""
     agent_id: _builtins.str
     is_own: _builtins.bool
-    """Whether the task is an earlier attempt at the same work. The new task then gets only the
-    outputs that the earlier one wrote, and they count as written by the new task.
+    """Whether the task is an earlier attempt at the same work. Its outputs then count as written by
+    the new task.
     """
+    is_leader: _builtins.bool
+    """Whether the task is an earlier attempt of the leader of the new task's gang."""
     def __init__(
         self,
         *,
@@ -2671,10 +2675,11 @@ class OutputSource(_message.Message):
         framework_id: _builtins.str = ...,
         agent_id: _builtins.str = ...,
         is_own: _builtins.bool = ...,
+        is_leader: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "is_own", b"is_own", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "is_leader", b"is_leader", "is_own", b"is_own", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

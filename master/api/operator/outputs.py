@@ -32,7 +32,8 @@ async def serve(
     if framework is None or (task := framework.tasks.get(request.task_id)) is None:
         raise Unavailable(f"task {request.task_id!r} is not registered")
     source = request.source
-    read = ReadLogRequest(path=sandbox_archive.CHANGED if source.is_own else sandbox_archive.GIVEN)
+    path = sandbox_archive.CARRIED if source.is_own or source.is_leader else sandbox_archive.GIVEN
+    read = ReadLogRequest(path=sandbox_archive.CHANGED if request.only_changed else path)
     read.framework_id.value, read.task_id.value = source.framework_id, source.task_id
     sandbox = await _find(c, sandboxes, read, source, framework.user_of(task))
     user = sandbox.task.user

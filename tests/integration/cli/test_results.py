@@ -107,6 +107,64 @@ def test_run_waits_for_an_agent_that_has_left_the_cluster_and_gets_its_outputs_l
     assert hosts.cli("logs", "train").split()[:-1] == FOUND.split()
 
 
+@pytest.mark.parametrize("is_moved", [False, True], ids=["same-agent", "other-agent"])
+def test_retry_finds_outputs_behind_a_link_and_none_that_it_has_deleted(hosts, is_moved):
+    hosts.start("a")
+    hosts.cli("run", "mkdir out; touch out/step100 notes")
+    command = (
+        "echo $(ls notes out/* latest/w); [ -e latest ] && exit; "
+        "mkdir -p runs/1; touch runs/1/w runs/1/log; ln -s runs/1 latest; "
+        "mv out/step100 out/step200; exit 1"
+    )
+    hosts.cli("run", "-d", "--from", "1", "--output", "out", "--output", "latest/w", command)
+    assert hosts.run("job", "wait", "2").code == 1
+    if is_moved:
+        hosts.start("b")
+        hosts.cli("deactivate", HOSTS["a"])
+
+    hosts.cli("job", "requeue", "2", "--wait")
+
+    assert hosts.cli("cp", "2:stdout", "-") == "latest/w notes out/step200"
+    hosts.cli("cp", "2", "results")
+    assert [each.name for each in (hosts.files / "results/latest").iterdir()] == ["w"]
+
+
+def test_checkpoint_that_fills_half_the_disk_resumes_again_and_again(hosts):
+    hosts.start("a")
+    command = "[ -e out ] || fallocate -l 120M out; echo >> count; [ $(wc -l < count) = 5 ]"
+    options = "--output", "out", "--output", "count", "--retry", "4", "--retry-delay", "0.1s"
+    hosts.cli("run", "-d", *options, command)
+    hosts.cli("job", "wait", "1")
+    hosts.cli("cp", "1:count", "count")
+    assert (hosts.files / "count").read_text() == "\n" * 5
+
+
+def test_gang_members_get_the_leaders_newest_checkpoint_and_keep_their_own_files(hosts):
+    hosts.start("a")
+    command = (
+        "i=$MESOS_PY_INSTANCE; n=$MESOS_PY_ATTEMPT; mkdir -p out; echo $(cat out/ck out/own); "
+        f"[ $n = 0 ] || echo $i$n >> out/own; touch {hosts.cluster.directory}/$i$n; "
+        "[ $n = 3 ] && exit; [ $i = 0 ] || exec sleep 1000; "
+        f"until [ -e {hosts.cluster.directory}/1$n ]; do sleep 0.1; done; "
+        "[ $n = 0 ] || echo ck$n > out/ck; exit 1"
+    )
+    options = "--together", "-n", "2", "--output", "out", "--retry", "3", "--retry-delay", "0.1s"
+    hosts.cli("run", "-d", *options, command)
+    assert "warning" not in hosts.run("job", "wait", "1").err
+    hosts.cli("cp", "1:stdout", "logs")
+    found = [(hosts.files / f"logs/{index}/stdout").read_text().split() for index in (0, 1)]
+    assert found[0] == ["ck2", "01", "02"]
+    assert found[1] == ["ck2", "11", "12"]
+
+
+def test_hint_names_the_attempt_that_left_the_files(hosts):
+    hosts.start("a")
+    ended = hosts.run("run", "--retry", "1", "[ $MESOS_PY_ATTEMPT = 1 ] || ! echo 1 > model")
+    *_, source, _ = ended.err.split()
+    hosts.run("cp", source, "first")
+    assert (hosts.files / "first/model").read_text() == "1\n"
+
+
 def test_only_the_owner_can_take_or_remove_results_and_both_can_be_repeated(hosts):
     authority = hosts.cluster.authority
     authority.issue_certificate("ben")

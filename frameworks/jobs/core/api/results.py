@@ -8,6 +8,7 @@ from typing import Any, Final
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.control import notification_texts as texts
 from frameworks.jobs.core.control import notifications
+from frameworks.jobs.core.state.results import REMOVED
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN
 from mesos_py.base.local_hosts import agent_name
@@ -18,7 +19,6 @@ from mesos_py.model.work_names import TASK_ID
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 
-_REMOVED: Final = "results were removed early"
 _MAX_LISTED: Final = 10
 
 
@@ -29,10 +29,10 @@ def on_removed(s: State, caller: Caller, body: Mapping[str, Any]) -> Json:
     task_ids = fields.items("tasks", body.get("tasks"), MAX_REMOVED, fields.name)
     matches = filter(None, map(TASK_ID.fullmatch, task_ids))
     runs = {(each[1].split(".")[-2], int(each[2])) for each in matches}
-    text = f"{_REMOVED} from {host} at {texts.moment(s.now.wall_s)}, because its disk was full"
+    text = f"{REMOVED} from {host} at {texts.moment(s.now.wall_s)}, because its disk was full"
     count = 0
     for submission in s.ledger.all.values():
-        if (submission.job_id, RUN) in runs and _REMOVED not in submission.outputs_warning:
+        if (submission.job_id, RUN) in runs and REMOVED not in submission.outputs_warning:
             submission.outputs_warning, submission.is_loss_untold = text, True
             s.ledger.untold.add(submission.number)
             s.ledger.save(submission)
@@ -41,7 +41,7 @@ def on_removed(s: State, caller: Caller, body: Mapping[str, Any]) -> Json:
             count += 1
     for job in s.jobs.values():
         for run in (each for each in job.runs.values() if (job.id, each.number) in runs):
-            if _REMOVED not in run.outputs_warning:
+            if REMOVED not in run.outputs_warning:
                 run.outputs_warning = text
                 s.save(job, run)
                 if run.submission is None:

@@ -29,7 +29,7 @@ from mesos_py.model.task_states import TASK_ERROR, TASK_FINISHED
 from mesos_py.v1.types_pb2 import OutputSource, TaskInfo, TaskStatus
 
 _RECHECK_S: Final = 1.0
-# The pause after a launch that could not get its outputs, which grows with the length of the outage.
+# The pause after a launch that could not get its outputs, which grows as the outage lasts.
 _MIN_PAUSE_S: Final = 10.0
 _MAX_PAUSE_S: Final = 600.0
 # An agent that is away for less than this is probably restarting.
@@ -98,6 +98,7 @@ def add_sources(s: State, job: Job, attempt: Attempt, info: TaskInfo) -> None:
     if attempt.index and job.versions[run.version].spec.task.gang:
         leader = job.trails.get((run.number, 0))
         if leader is not None and (source := _choose(s, job, run, leader)):
+            source.is_leader = True
             info.outputs_from.append(source)
     if own is not None and (source := _choose(s, job, run, own)):
         source.is_own = True

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from frameworks.jobs.core.state.records import Attempt, Job, Run
+from frameworks.jobs.core.state.records import Attempt, Job, Run, task_prefix_of
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Ending, Result, Submission
 from mesos_py.base.consumption import utilization
@@ -18,6 +18,7 @@ from mesos_py.scheduler import outcomes
 from mesos_py.scheduler.gang_verdict import Verdict
 from mesos_py.v1.types_pb2 import TaskStatus
 
+REMOVED: Final = "results were removed early"
 _MAX_NAME: Final = 60
 _MAX_NAMES: Final = 5
 
@@ -128,6 +129,7 @@ def record_files(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         f"{names}{', and more' * left.has_more_names}"
     )
     submission.has_undeclared, submission.framework_id = left.has_undeclared, attempt.framework_id
+    submission.left_by = attempt.task_id.removeprefix(job.task_prefix) * (run.instances == 1)
     submission.has_outputs = bool(job.version_of(attempt).spec.task.outputs)
     s.ledger.save(submission)
 
@@ -136,8 +138,13 @@ def describe_files(submission: Submission) -> str:
     """Say what a submission has left, and how to fetch it. Empty if it has left nothing."""
     # Without a path, `cp` takes only the declared outputs, if there are any.
     path = ":." * (submission.has_outputs and submission.has_undeclared)
-    command = f"mesos-py cp {submission.number}{path} DEST"
-    return submission.left and f"{submission.left}; fetch with `{command}`"
+    name, last = str(submission.number), submission.results.get(0)
+    if submission.left_by and last is not None and last.task != submission.left_by:
+        # The number means the last attempt, which has left nothing.
+        name = task_prefix_of(submission.job, submission.job_id) + submission.left_by
+    if not submission.left or REMOVED in submission.outputs_warning:
+        return ""
+    return f"{submission.left}; fetch with `mesos-py cp {name}{path} DEST`"
 
 
 def _sum(*usages: Sequence[float]) -> Sequence[float]:

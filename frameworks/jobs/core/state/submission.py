@@ -134,6 +134,8 @@ class Submission:
     # The files that a task has left, whether the job declares outputs, and whether some of the
     # files are not among them.
     left: str = ""
+    # As `Result.task`, for the task that left the files, unless the submission has several tasks.
+    left_by: str = ""
     has_outputs: bool = False
     has_undeclared: bool = False
     # The number of the submission whose outputs the tasks start with, and its index or None.

@@ -52,7 +52,8 @@ def end(world, name, mb=0, age_s=0):
         if str(each.relative_to(path)) not in INPUTS - WRITTEN:
             os.utime(each, (1, 1))
     world.age(path, age_s)
-    world.collector.results.add(name, Kept(["declared", ".cache/declared"], inputs_ns=inputs_ns))
+    kept = Kept(["declared", ".cache/declared"], inputs_ns=inputs_ns, has_succeeded=True)
+    world.collector.results.add(name, kept)
     return path
 
 
@@ -105,6 +106,23 @@ def test_shortage_takes_the_oldest_results_keeps_their_logs_and_tells_their_owne
     assert list(map(files_in, paths)) == [{"stdout", "stdout.1"}] * 2 + [KEPT]
     assert [call.args[0][-1] for call in report.call_args_list] == ["a", "b"]
     assert Results(str(world.work_dir)).get("a").removed_wall_s == NOW + WARNING_S
+
+
+def test_shortage_takes_a_newer_result_before_a_checkpoint_that_a_run_may_wait_for(world):
+    checkpoint, finished = end(world, "a", 2, 3 * DAY), end(world, "b", 2, DAY)
+    world.collector.results.update("a", has_succeeded=False)
+    lack(world, 1)
+    sweep(world, 0)
+    sweep(world, WARNING_S)
+    assert (files_in(checkpoint), files_in(finished)) == (KEPT, {"stdout", "stdout.1"})
+
+
+def test_superseded_outputs_go_like_a_cache_and_other_results_stay(world):
+    path = end(world, "a")
+    world.collector.results.update("a", is_superseded=True)
+    assert files_after(world, 1, path) > KEPT
+    assert files_after(world, 7, path) == KEPT - {"declared/input", ".cache/declared"}
+    assert world.collector.results.get("a").has_lost_outputs
 
 
 def test_shortage_that_results_cannot_end_removes_none(world):
@@ -194,7 +212,11 @@ def test_summary_counts_only_what_the_task_wrote(world, monkeypatch):
     ("version", "folder", "expected"),
     [
         (1, "outputs", Kept(["out", "runs/*/score"], is_trimmed=True)),
-        (2, "results", Kept(["out", "runs/*/score"], False, [1000, 2000], True, NOW)),
+        (
+            2,
+            "results",
+            Kept(["out", "runs/*/score"], False, [1000, 2000], True, NOW, True, "c1", True, True),
+        ),
     ],
 )
 def test_record_of_each_format_is_read(tmp_path, version, folder, expected):

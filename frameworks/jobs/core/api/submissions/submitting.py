@@ -78,7 +78,7 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
         limit_s = job_fields.duration("cancel_after", body["cancel_after"])
         submission.cancel_at_s = round(s.now.wall_s + limit_s, 3)
     if "outputs_from" in body:
-        _take_outputs(s, caller, submission, body["outputs_from"])
+        warnings += _take_outputs(s, caller, submission, body["outputs_from"])
     if "attach" in body:
         following.attach(s, submission, version.spec, body["attach"])
     warnings += intake.doubts(document, spec) + proposals.advice(scheduler, version)
@@ -101,8 +101,8 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
     )
 
 
-def _take_outputs(s: State, caller: Caller, submission: Submission, value: object) -> None:
-    """Validate `outputs_from`, and make the submission wait for outputs that are not final yet."""
+def _take_outputs(s: State, caller: Caller, submission: Submission, value: object) -> list[str]:
+    """Validate `outputs_from`, wait for outputs that are not final yet, and return warnings."""
     where = "outputs_from"
     number, index, _ = _dependency(
         s, caller, where, fields.table(where, value, ("number", "index"))
@@ -113,11 +113,14 @@ def _take_outputs(s: State, caller: Caller, submission: Submission, value: objec
         choice = f"name one, as in {number}_0, or run as many instances"
         raise InvalidValue(where, number, f"has {parent.count} indices; {choice}")
     submission.outputs_from = [number, index]
-    if (parent.state if index is None else Progress(s, parent).state_of(index)) in ENDED:
+    state = parent.state if index is None else Progress(s, parent).state_of(index)
+    if state in ENDED:
         if problem := sources.problem(parent, index):
             raise InvalidValue(where, number, problem)
     elif not any(each[0] == number and each[1] in (None, index) for each in submission.after):
         submission.after = [*submission.after, (number, index, "success")]
+    is_partial = state in ENDED and state != "succeeded"
+    return [f"submission {number} has not succeeded, so its outputs may be partial"] * is_partial
 
 
 def _warning_keys(warnings: Sequence[str]) -> Json:
