@@ -73,7 +73,8 @@ class ContainerSpec:
     @property
     def task(self) -> pb.TaskInfo | None:
         """The task, if the container is that of a command task."""
-        return first if isinstance(first := self.holders[0], pb.TaskInfo) else None
+        first = next(iter(self.holders), None)
+        return first if isinstance(first, pb.TaskInfo) else None
 
     @property
     def needs_fetch(self) -> bool:
