@@ -349,7 +349,7 @@ class FileService(AgentFilesServicer):
             when = _format_timestamp(kept.removed_wall_s)
             reason = f"its results were removed at {when}, because the agent's disk was full"
             raise NotFound("task", key[1], f"{reason}; its logs are kept")
-        if wants_outputs and kept is not None and kept.has_lost_outputs:
+        if wants_outputs and kept is not None and kept.is_superseded:
             raise NotFound("task", key[1], "its outputs have passed to a later attempt")
 
     async def _follow(

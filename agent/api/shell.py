@@ -99,6 +99,8 @@ class Sandboxes(Protocol):
 
     def starting(self, spec: ContainerSpec) -> None: ...
 
+    def running(self, container_id: str) -> None: ...
+
     def settle(self, parts: tuple[str, ...], *, has_succeeded: bool) -> pb.TaskResults | None: ...
 
     def discard_files(self, parts: tuple[str, ...]) -> None: ...
@@ -325,10 +327,17 @@ class Shell:
     def container_started(self, container_id: str, pid: int, start_ticks: int = 0) -> None:
         now = self._now()
         self._guarded("start", self.core.on_container_started, container_id, pid, now, start_ticks)
+        self._note_if_running(container_id)
 
     def container_progressed(self, container_id: str, progress: Progress) -> None:
         now = self._now()
         self._guarded("progress", self.core.on_container_progressed, container_id, progress, now)
+        self._note_if_running(container_id)
+
+    def _note_if_running(self, container_id: str) -> None:
+        executor = self.core.state.containers.get(container_id)
+        if executor and any(each.state == pb.TASK_RUNNING for each in executor.tasks.values()):
+            self._sandboxes.running(container_id)
 
     def container_failed(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
         executor = self.core.state.containers.get(container_id)

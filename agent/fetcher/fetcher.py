@@ -36,7 +36,6 @@ from agent.sharing.slots import FairSlots
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
-from mesos_py.model.sandbox_archive import CARRIED, CHANGED
 from mesos_py.model.task_input import UPLOAD_PREFIX
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs
@@ -82,7 +81,7 @@ class Fetcher:
         self, work_dir: str, limits: Limits, metrics: Metrics, uploads: UploadSource | None = None
     ) -> None:
         self.outputs: outputs.OutputsSource | None = None
-        self.link_outputs: Callable[[ContainerSpec, OutputSource, str], bool] = lambda *_: False
+        self.link_outputs: Callable[[ContainerSpec, OutputSource], bool] = lambda *_: False
         self.on_missing: Callable[[str, MissingOutputs], None] = lambda *_: None
         self._uploads = uploads
         self._work_dir = work_dir
@@ -214,8 +213,7 @@ class Fetcher:
             await self._restore(spec, source, user, destination)
         end_ns = await asyncio.to_thread(_next_tick_ns, os.dup(destination.directory))
         for source in (each for each in sources if each.is_own):
-            kind = CHANGED if outputs.request_for(spec, source).only_changed else CARRIED
-            if not await asyncio.to_thread(self.link_outputs, spec, source, kind):
+            if not await asyncio.to_thread(self.link_outputs, spec, source):
                 await self._restore(spec, source, user, destination)
         spec.inputs.set(start_ns, end_ns)
 

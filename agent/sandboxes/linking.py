@@ -1,7 +1,8 @@
 """Give an attempt the outputs of the one before it on the same agent, without copying them.
 
 Hard links take no time and no space, so a checkpoint that fills half the disk can still resume. The
-earlier sandbox keeps its names for the files, in case the new attempt fails before it starts.
+earlier sandbox keeps its names for the files only until the new attempt runs, in case that attempt
+fails to start. After that, a write to a shared file would leave a mixed checkpoint there.
 """
 
 from __future__ import annotations

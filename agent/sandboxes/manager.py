@@ -25,6 +25,7 @@ from agent.sandboxes.venv_cache import VenvCache
 from agent.volumes.secrets import SecretStore
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
+from mesos_py.model.sandbox_archive import CARRIED
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1.types_pb2 import OutputSource, TaskResults
 
@@ -101,19 +102,19 @@ class SandboxManager:
     def _fetched(self, container_id: str, inputs_ns: tuple[int, int]) -> None:
         self.results.update(container_id, is_fetching=False, inputs_ns=inputs_ns)
 
-    def link_outputs(self, spec: ContainerSpec, source: OutputSource, kind: str) -> bool:
+    def link_outputs(self, spec: ContainerSpec, source: OutputSource) -> bool:
         """Link the outputs of a task's earlier attempt, and return whether they are on this agent.
 
         Blocks. After a failure, the fetcher copies the outputs, or finds out why it cannot.
         """
-        if source.framework_id != spec.framework_id or not source.is_own:
+        if source.framework_id != spec.framework_id or not source.may_move:
             return False
         work_dir, runs = str(self._work_dir), (*spec.sandbox[:5], source.task_id, "runs")
         with contextlib.suppress(OSError, ValueError, InvalidValue), self._collector.paused():
             check_id("task_id", source.task_id)
             earlier = self._work_dir.joinpath(*runs, sandbox.LATEST).readlink().name
             kept = self.results.get(earlier)
-            if kept is None or kept.is_fetching or kept.removed_wall_s or kept.has_lost_outputs:
+            if kept is None or kept.is_fetching or kept.removed_wall_s or kept.is_superseded:
                 return False
             with (
                 result_trees.opened(work_dir, (*runs, earlier), kept) as (old, tree),
@@ -121,12 +122,20 @@ class SandboxManager:
             ):
                 if os.fstat(old).st_uid != os.fstat(new).st_uid:
                     return False
-                linking.link_outputs(tree, tree.outputs(list(tree.patterns()), kind), new)
-            # These outputs may be the fallback for those of a later attempt, which were lost.
-            self.results.update(earlier, is_superseded=False)
-            self.results.update(spec.container_id, predecessor=earlier)
+                linking.link_outputs(tree, tree.outputs(list(tree.patterns()), CARRIED), new)
+            self.results.update(spec.container_id, predecessor=(*runs, earlier))
             return True
         return False
+
+    def running(self, container_id: str) -> None:
+        """Finish the move of a container's outputs, now that its scheduler will rely on them."""
+        if (kept := self.results.get(container_id)) is None or not kept.predecessor:
+            return
+        earlier = tuple(kept.predecessor)
+        self.results.update(earlier[-1], is_superseded=True, is_trimmed=False)
+        self.results.update(container_id, predecessor=())
+        if (superseded := self.results.get(earlier[-1])) is not None:
+            self._change(earlier, superseded, result_trees.Tree.trim)
 
     def settle(self, parts: tuple[str, ...], *, has_succeeded: bool) -> TaskResults | None:
         """Record the end of a container that has run, and describe its results, if it has any."""
@@ -134,8 +143,7 @@ class SandboxManager:
             return None
         if kept.patterns and has_succeeded:
             self.results.update(parts[-1], has_succeeded=True)
-        if kept.predecessor:
-            self.results.update(kept.predecessor, is_superseded=True, is_trimmed=False)
+        self.running(parts[-1])
         try:
             # The agent owns the sandbox's ancestors, so this path has no link.
             if result_trees.has_only_logs("/".join((str(self._work_dir), *parts))):
@@ -158,18 +166,27 @@ class SandboxManager:
 
     def discard_files(self, parts: tuple[str, ...]) -> None:
         """Delete all but the logs from the sandbox of a task whose command never started."""
-
-        def strip(trash: Trash) -> None:
-            # Garbage collection deals with a sandbox in which a volume is still mounted.
-            if not mounted_beneath(self._work_dir.joinpath(*parts)):
-                with result_trees.opened(str(self._work_dir), parts, Kept()) as (_, tree):
-                    tree.strip(trash.take)
-
         if parts:
             self.results.update(parts[-1], is_fetching=True)
-            with contextlib.suppress(OSError):
-                uid = self._work_dir.joinpath(*parts).lstat().st_uid
-                self._collector.deletions.remove_with(uid, strip)
+            self._change(parts, Kept(), result_trees.Tree.strip)
+
+    def _change(
+        self,
+        parts: tuple[str, ...],
+        kept: Kept,
+        change: Callable[[result_trees.Tree, Callable[[int, str], None]], object],
+    ) -> None:
+        """Remove some files of an ended task's sandbox, in the background."""
+        path = self._work_dir.joinpath(*parts)
+
+        def take(trash: Trash) -> None:
+            # Garbage collection deals with a sandbox in which a volume is still mounted.
+            if not mounted_beneath(path):
+                with result_trees.opened(str(self._work_dir), parts, kept) as (_, tree):
+                    change(tree, trash.take)
+
+        with contextlib.suppress(OSError):
+            self._collector.deletions.remove_with(path.lstat().st_uid, take)
 
     def watch_space(self, host: Host) -> None:
         """Make the garbage collector free disk space whenever `host` reports a shortage."""

@@ -38,9 +38,8 @@ class Kept(NamedTuple):
         is_trimmed: Whether the sandbox has been reduced to its results and logs.
         removed_wall_s: When a full disk made the agent remove the results, or 0.
         has_succeeded: Whether a task with outputs is known to need no further attempt.
-        predecessor: The container on this agent whose outputs the task started with, or "".
-        is_superseded: Whether a later attempt has run with these outputs. A trim then removes them.
-        has_lost_outputs: Whether such a trim has begun.
+        predecessor: Until the task runs, the path of the sandbox whose outputs it has links to.
+        is_superseded: Whether the outputs have moved to a later attempt.
     """
 
     patterns: Sequence[str] = ()
@@ -49,9 +48,8 @@ class Kept(NamedTuple):
     is_trimmed: bool = False
     removed_wall_s: float = 0.0
     has_succeeded: bool = False
-    predecessor: str = ""
+    predecessor: Sequence[str] = ()
     is_superseded: bool = False
-    has_lost_outputs: bool = False
 
     @property
     def may_be_resumed(self) -> bool:

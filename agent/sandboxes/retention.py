@@ -62,8 +62,6 @@ class Retention:
             return False
         is_large = each.size is not None and each.size.bytes >= _MIN_STRIPPED_BYTES
         if not kept.is_trimmed:
-            if kept.is_superseded:
-                self._results.update(each.container_id, has_lost_outputs=True)
             self._start(each, partial(self._trim, each, kept, now_wall_s))
         elif is_early and is_large and not kept.removed_wall_s:
             # Record it first, so that no reader takes a part of the results for all of them.

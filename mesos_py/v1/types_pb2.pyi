@@ -2658,6 +2658,7 @@ class OutputSource(_message.Message):
     AGENT_ID_FIELD_NUMBER: _builtins.int
     IS_OWN_FIELD_NUMBER: _builtins.int
     IS_LEADER_FIELD_NUMBER: _builtins.int
+    MAY_MOVE_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     framework_id: _builtins.str
     """These may be empty if the master's history has the task."""
@@ -2668,6 +2669,8 @@ class OutputSource(_message.Message):
     """
     is_leader: _builtins.bool
     """Whether the task is an earlier attempt of the leader of the new task's gang."""
+    may_move: _builtins.bool
+    """With `is_own`: whether no other task needs the outputs, so that their agent may move them."""
     def __init__(
         self,
         *,
@@ -2676,10 +2679,11 @@ class OutputSource(_message.Message):
         agent_id: _builtins.str = ...,
         is_own: _builtins.bool = ...,
         is_leader: _builtins.bool = ...,
+        may_move: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "is_leader", b"is_leader", "is_own", b"is_own", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id", "is_leader", b"is_leader", "is_own", b"is_own", "may_move", b"may_move", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

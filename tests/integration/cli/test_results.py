@@ -139,6 +139,17 @@ def test_checkpoint_that_fills_half_the_disk_resumes_again_and_again(hosts):
     assert (hosts.files / "count").read_text() == "\n" * 5
 
 
+def test_outputs_move_to_the_next_attempt_so_that_no_mixed_checkpoint_stays_behind(hosts):
+    hosts.start("a")
+    command = "echo $MESOS_TASK_ID >> tasks; echo 1 > scratch; [ $(wc -l < tasks) = 2 ]"
+    hosts.cli("run", "--output", "tasks", "--retry", "1", "--retry-delay", "0.1s", command)
+    first, _ = (hosts.files / "tasks").read_text().split()
+
+    assert "have passed to a later attempt" in hosts.run("cp", first, "first").err
+    until(lambda: "is not in the sandbox" in hosts.run("cp", f"{first}:tasks", "-").err)
+    assert hosts.cli("cp", f"{first}:scratch", "-") == "1"
+
+
 def test_gang_members_get_the_leaders_newest_checkpoint_and_keep_their_own_files(hosts):
     hosts.start("a")
     command = (
@@ -157,9 +168,12 @@ def test_gang_members_get_the_leaders_newest_checkpoint_and_keep_their_own_files
     assert found[1] == ["ck2", "11", "12"]
 
 
-def test_hint_names_the_attempt_that_left_the_files(hosts):
+@pytest.mark.parametrize("count", ["1", "2"])
+def test_hint_names_the_attempt_that_left_the_files(hosts, count):
     hosts.start("a")
-    ended = hosts.run("run", "--retry", "1", "[ $MESOS_PY_ATTEMPT = 1 ] || ! echo 1 > model")
+    ended = hosts.run(
+        "run", "-n", count, "--retry", "1", "[ $MESOS_PY_ATTEMPT = 1 ] || ! echo 1 > model"
+    )
     *_, source, _ = ended.err.split()
     hosts.run("cp", source, "first")
     assert (hosts.files / "first/model").read_text() == "1\n"

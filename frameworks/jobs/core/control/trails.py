@@ -95,13 +95,14 @@ def add_sources(s: State, job: Job, attempt: Attempt, info: TaskInfo) -> None:
     if parent := _parent_source(s, job, run, attempt.index):
         info.outputs_from.append(_message(parent))
     # Usually only a gang's leader saves the checkpoint, which all members load.
-    if attempt.index and job.versions[run.version].spec.task.gang:
+    is_gang = job.versions[run.version].spec.task.gang is not None
+    if attempt.index and is_gang:
         leader = job.trails.get((run.number, 0))
         if leader is not None and (source := _choose(s, job, run, leader)):
             source.is_leader = True
             info.outputs_from.append(source)
     if own is not None and (source := _choose(s, job, run, own)):
-        source.is_own = True
+        source.is_own, source.may_move = True, not is_gang
         info.outputs_from.append(source)
 
 

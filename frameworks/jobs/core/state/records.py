@@ -368,7 +368,7 @@ class Trail:
     run: int
     index: int
     # The task ID, framework ID, agent ID and host of the latest attempt that ran, followed by those
-    # of some older attempts.
+    # of older attempts on other agents.
     sources: list[list[str]]
     # Whether the index waits for the newest outputs while their agent is away.
     is_awaited: bool = True

@@ -120,6 +120,8 @@ def record_files(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         return
     # One task stands for all, so that a sweep does not store its record after every task.
     is_news = not submission.left or left.has_undeclared > submission.has_undeclared
+    # A later attempt of that task's index replaces it.
+    is_news |= submission.left_by.startswith(f"{attempt.run}.{attempt.index}.")
     if run.instances > 1 and not is_news:
         return
     names = ", ".join(shortened(each, _MAX_NAME) for each in left.names[:_MAX_NAMES])
@@ -129,7 +131,7 @@ def record_files(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         f"{names}{', and more' * left.has_more_names}"
     )
     submission.has_undeclared, submission.framework_id = left.has_undeclared, attempt.framework_id
-    submission.left_by = attempt.task_id.removeprefix(job.task_prefix) * (run.instances == 1)
+    submission.left_by = attempt.task_id.removeprefix(job.task_prefix) * (submission.members == 1)
     submission.has_outputs = bool(job.version_of(attempt).spec.task.outputs)
     s.ledger.save(submission)
 
@@ -138,10 +140,10 @@ def describe_files(submission: Submission) -> str:
     """Say what a submission has left, and how to fetch it. Empty if it has left nothing."""
     # Without a path, `cp` takes only the declared outputs, if there are any.
     path = ":." * (submission.has_outputs and submission.has_undeclared)
-    name, last = str(submission.number), submission.results.get(0)
-    if submission.left_by and last is not None and last.task != submission.left_by:
+    name, task = str(submission.number), submission.left_by
+    if task and (last := submission.results.get(int(task.split(".")[1]))) and last.task != task:
         # The number means the last attempt, which has left nothing.
-        name = task_prefix_of(submission.job, submission.job_id) + submission.left_by
+        name = task_prefix_of(submission.job, submission.job_id) + task
     if not submission.left or REMOVED in submission.outputs_warning:
         return ""
     return f"{submission.left}; fetch with `mesos-py cp {name}{path} DEST`"

@@ -38,8 +38,8 @@ SWEEP_S: Final = 10.0
 # requirements (a "shape"), and in a whole framework.
 SHAPE_WIDTH: Final = 16
 FRAMEWORK_WIDTH: Final = 400
-# The number of attempts whose outputs an index remembers.
-_MAX_SOURCES: Final = 4
+# The number of agents on which an index remembers its outputs.
+_MAX_SOURCES: Final = 3
 
 
 def _turn_after_restart(job: Job) -> tuple[float, ...]:
@@ -210,10 +210,7 @@ class State:
             return
         key = attempt.run, attempt.index
         trail = job.trails.setdefault(key, Trail(*key, []))
-        # Of the older attempts on this agent, keep one, to leave room for those on other agents.
-        same = [each for each in trail.sources if each[2] == attempt.agent_id]
-        dropped = [each[0] for each in same[1:]] + [attempt.task_id]
-        older = [each for each in trail.sources if each[0] not in dropped]
+        older = [each for each in trail.sources if each[2] != attempt.agent_id]
         newest = [attempt.task_id, attempt.framework_id, attempt.agent_id, attempt.host]
         trail.sources, trail.is_awaited = [newest, *older][:_MAX_SOURCES], is_awaited
         self.save(job, trail)

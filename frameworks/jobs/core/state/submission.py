@@ -134,7 +134,7 @@ class Submission:
     # The files that a task has left, whether the job declares outputs, and whether some of the
     # files are not among them.
     left: str = ""
-    # As `Result.task`, for the task that left the files, unless the submission has several tasks.
+    # As `Result.task`, for the task that left the files, unless it is a member of a gang.
     left_by: str = ""
     has_outputs: bool = False
     has_undeclared: bool = False

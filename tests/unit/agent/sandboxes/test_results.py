@@ -117,12 +117,11 @@ def test_shortage_takes_a_newer_result_before_a_checkpoint_that_a_run_may_wait_f
     assert (files_in(checkpoint), files_in(finished)) == (KEPT, {"stdout", "stdout.1"})
 
 
-def test_superseded_outputs_go_like_a_cache_and_other_results_stay(world):
+def test_trim_removes_superseded_outputs_and_keeps_other_results(world):
     path = end(world, "a")
     world.collector.results.update("a", is_superseded=True)
     assert files_after(world, 1, path) > KEPT
     assert files_after(world, 7, path) == KEPT - {"declared/input", ".cache/declared"}
-    assert world.collector.results.get("a").has_lost_outputs
 
 
 def test_shortage_that_results_cannot_end_removes_none(world):
@@ -215,7 +214,9 @@ def test_summary_counts_only_what_the_task_wrote(world, monkeypatch):
         (
             2,
             "results",
-            Kept(["out", "runs/*/score"], False, [1000, 2000], True, NOW, True, "c1", True, True),
+            Kept(
+                ["out", "runs/*/score"], False, [1000, 2000], True, NOW, True, ["runs", "c1"], True
+            ),
         ),
     ],
 )

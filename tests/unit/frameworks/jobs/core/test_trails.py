@@ -95,10 +95,13 @@ def test_deleted_job_leaves_no_trail(world):
 
 def test_gang_members_get_the_leaders_outputs_and_then_their_own(world):
     number, (leader, member) = started(world, "train", instances=2, gang=True, **OUT)
-    assert list(map(sources, restart(world, number))) == [
+    again = restart(world, number)
+    assert list(map(sources, again)) == [
         [(leader.task_id, True)],
         [(leader.task_id, False), (member.task_id, True)],
     ]
+    # If the leader's outputs moved, it could change them while the member still reads them.
+    assert not any(each.may_move for task in again for each in task.info.outputs_from)
 
 
 def test_lost_outputs_give_way_to_older_ones_with_a_warning_and_use_no_retry(world):
