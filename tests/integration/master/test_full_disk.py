@@ -120,4 +120,5 @@ def test_master_without_any_space_names_the_disk_and_recovers(small):
             assert FULL in cluster.cli(*words).err
 
     cluster.master.ready()
-    assert cluster.cli("queue").code == 0
+    # The listing is complete once the agent has registered again.
+    until(lambda: cluster.cli("queue").code == 0)

@@ -15,7 +15,6 @@ LIMITS = {
     "isolation": "disk",
     "cgroups_pids_limit": "100",
     "enforce_container_disk_quota": ON,
-    "container_disk_default_quota": "1GB",
 }
 
 
@@ -48,7 +47,7 @@ def test_healthy_cluster_has_no_problem_or_skipped_check(cluster):
 
 def test_secure_cluster_with_default_settings_lacks_limits_and_separate_roles(cluster):
     rows = [r for r in doctor(cluster)[1] if r["check"] == "tenants" and r["subject"] != "agent b"]
-    wanted = ("2 tenants share", "no process limit", "disk quotas are not", "no default disk quota")
+    wanted = ("2 tenants share", "no process limit", "disk quotas are not")
     for row, start in zip(rows, wanted, strict=True):
         assert row["status"] == "warning"
         assert row["message"].startswith(start)
