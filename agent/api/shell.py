@@ -54,6 +54,7 @@ from agent.core.tasks.executors import SubscriptionStatus
 from agent.core.tasks.returns import RESTARTED
 from agent.health.monitor import HealthMonitor
 from agent.isolation.base import Limitation
+from agent.sandboxes.keeper import Keeper
 from agent.templates.manager import Templates
 from agent.volumes.manager import VolumeManager
 from mesos_py.base.clock import Clock, Now
@@ -97,13 +98,7 @@ class ShellEvents(Protocol):
 class Sandboxes(Protocol):
     """The part of the sandbox manager that the shell uses."""
 
-    def starting(self, spec: ContainerSpec) -> None: ...
-
-    def running(self, container_id: str) -> None: ...
-
-    def settle(self, parts: tuple[str, ...], *, has_succeeded: bool) -> pb.TaskResults | None: ...
-
-    def discard_files(self, parts: tuple[str, ...]) -> None: ...
+    keeper: Keeper
 
     def ended(self, parts: tuple[str, ...]) -> None:
         """Release an exited container's sandbox. `parts` is empty for an unknown container."""
@@ -198,7 +193,7 @@ class Shell:
         self._handlers[PrepareSuccessor] = templates.prepare
 
     def _launch(self, launch: Callable[[ContainerSpec], None], effect: LaunchContainer) -> None:
-        self._sandboxes.starting(effect.spec)
+        self._sandboxes.keeper.starting(effect.spec)
         launch(effect.spec)
 
     def close(self) -> None:
@@ -337,7 +332,7 @@ class Shell:
     def _note_if_running(self, container_id: str) -> None:
         executor = self.core.state.containers.get(container_id)
         if executor and any(each.state == pb.TASK_RUNNING for each in executor.tasks.values()):
-            self._sandboxes.running(container_id)
+            self._sandboxes.keeper.running(container_id)
 
     def container_failed(self, container_id: str, message: str, *, never_ran: bool = False) -> None:
         executor = self.core.state.containers.get(container_id)
@@ -354,7 +349,7 @@ class Shell:
         sandbox = self._sandbox_of(container_id)
         self._guarded("failure", self.core.on_container_unfit, container_id, exit, self._now())
         self._notify_nested(container_id, exit)
-        self._sandboxes.discard_files(sandbox)
+        self._sandboxes.keeper.discard_files(sandbox)
         self._sandboxes.ended(sandbox)
 
     def _diagnosed(self, container_id: str, message: str, host_fault: str) -> None:
@@ -375,12 +370,12 @@ class Shell:
         now = self._now()
         exit = unfit.explain(exit)
         if exit.is_unfit:
-            self._sandboxes.discard_files(sandbox)
+            self._sandboxes.keeper.discard_files(sandbox)
         elif (executor := self.core.state.containers.get(container_id)) is not None:
             # A program that saves a checkpoint when it is stopped often exits with 0.
             has_succeeded = exit.status == 0 and not executor.killed and executor.cause is None
             exit = exit._replace(
-                results=self._sandboxes.settle(sandbox, has_succeeded=has_succeeded)
+                results=self._sandboxes.keeper.settle(sandbox, has_succeeded=has_succeeded)
             )
         self._guarded("end", self.core.on_container_ended, container_id, exit, now)
         self._notify_nested(container_id, exit)

@@ -247,7 +247,7 @@ def _file_service(
         sandboxes.removals,
         sandboxes.cuts,
         base.logins,
-        kept=sandboxes.results.get,
+        kept=sandboxes.keeper.results.get,
         discard=sandboxes.discard,
     )
     stack.callback(files.close)
@@ -258,7 +258,7 @@ def _fetcher(base: Foundation, shell: Shell, sandboxes: SandboxManager) -> Fetch
     uploads = partial(from_leader, base.detector, base.identity)
     fetcher = Fetcher(str(base.work_dir), base.flags.fetcher_limits(), base.metrics, uploads)
     fetcher.outputs = partial(from_cluster, base.detector, base.identity)
-    fetcher.link_outputs, fetcher.on_missing = sandboxes.link_outputs, shell.outputs_missing
+    fetcher.link_outputs, fetcher.on_missing = sandboxes.keeper.link_outputs, shell.outputs_missing
     return fetcher
 
 

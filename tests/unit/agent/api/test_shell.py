@@ -85,6 +85,7 @@ async def shell(disk, launcher, link, executors, health, monkeypatch):
     monkeypatch.setattr(shells, "WRITE_RETRY_S", 0.01)
     core = AgentCore(Settings("/srv/agent", executor_endpoint=""), agent_info(), CountingIds())
     others: Any = Recorder()
+    others.keeper = others
     made = Shell(core, SystemClock(), Metrics(), disk, others, others, health)  # type: ignore[arg-type]
     made.wire(link, launcher, executors, others, others)
     registered = Event.Registered(agent_id=pb.AgentID(value="A1"))
