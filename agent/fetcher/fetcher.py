@@ -197,10 +197,7 @@ class Fetcher:
             directory = stack.enter_context(sandbox.closing(made))
             opened = sandbox.open_output(directory, sandbox.STDERR, user.uid, user.gid)
             stderr = stack.enter_context(sandbox.closing(opened))
-            destination = _Destination(directory, stderr, spec.container_id, spec.user, turns)
-            # If the fetch fails or the agent dies, readers should see empty output, not an error.
-            destination.make_stdout()
-            yield destination
+            yield _Destination(directory, stderr, spec.container_id, spec.user, turns)
 
     async def _fill(self, spec: ContainerSpec, user: User, destination: _Destination) -> None:
         """Fetch a task's inputs, and then the outputs of its earlier attempt."""
@@ -264,6 +261,9 @@ class Fetcher:
         text = f"cannot fetch {uri}: {reason}"
         destination.report(text)
         log.warning("fetch failed", container=destination.container_id, uri=uri, why=reason)
+        # Log readers should see empty output rather than a missing file.
+        with contextlib.suppress(OSError):
+            destination.make_stdout()
         return Refused(text, uri=uri, why=reason)
 
     async def _fetch_all(self, command: CommandInfo, user: User, destination: _Destination) -> None:
@@ -439,7 +439,8 @@ class _Destination:
             os.write(self.stderr, f"fetcher: {text}\n".encode("utf-8", "replace"))
 
     def make_stdout(self) -> None:
-        assert self.directory is not None
+        if self.directory is None:
+            return
         found = os.fstat(self.stderr)
         os.close(sandbox.open_output(self.directory, sandbox.STDOUT, found.st_uid, found.st_gid))
 
