@@ -200,7 +200,7 @@ async def _kill_orphans(
     # Do not wait for dockerd's containers. A paused one exits only when dockerd removes it later.
     remaining = {name for name in leftovers if name in thawed or name not in of_docker}
 
-    def ended(container_id: str) -> None:
+    def ended(container_id: str, _status: int | None) -> None:
         remaining.discard(container_id)
         if not remaining:
             empty.set()

@@ -41,6 +41,10 @@ _OPEN_TRIES: Final = 100
 _SYS_BPF: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351}
 _SYS_SETGROUPS: Final = {"x86_64": 116, "aarch64": 159, "riscv64": 159, "ppc64le": 81, "s390x": 206}
 _PR_SET_DUMPABLE: Final = 4
+_PIDFD_GET_INFO: Final = 0xC040FF0B
+_PIDFD_INFO_EXIT: Final = 8
+# The first version of `struct pidfd_info`, of which only the mask and the wait status are needed.
+_PIDFD_INFO: Final = struct.Struct("Q52xi")
 
 # The errors with which the kernel, a seccomp filter or the file system refuses copy_file_range(2).
 _NO_KERNEL_COPY: Final = frozenset(
@@ -64,6 +68,18 @@ def pidfd_send_signal(pidfd: int, number: int) -> None:
         signal.pidfd_send_signal(pidfd, number)
     else:
         _syscall(_SYS_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def pidfd_wait_status(pidfd: int) -> int | None:
+    """Return the wait status of any process, or None until its parent has reaped it.
+
+    Raises OSError on Linux before 6.15, at the latest when the process has been reaped.
+    """
+    import fcntl  # Windows lacks it.
+
+    answer = fcntl.ioctl(pidfd, _PIDFD_GET_INFO, _PIDFD_INFO.pack(_PIDFD_INFO_EXIT, 0))
+    mask, status = _PIDFD_INFO.unpack(answer)
+    return int(status) if mask & _PIDFD_INFO_EXIT else None
 
 
 def memfd_create(name: str) -> int:

@@ -93,7 +93,7 @@ class Orphans:
 
     def reap(self) -> None:
         for container_id, status, _ in self._orphans.reap():
-            self._ended(container_id, Exit(status, EXIT_UNOBSERVED if status is None else ""))
+            self._ended(container_id, _exit_of(status))
         if self._orphans.needs_rescan and self._retry is None:
             loop = asyncio.get_running_loop()
             self._retry = loop.call_later(IDENTIFY_RETRY_S, self._reap_again)
@@ -113,10 +113,14 @@ class Orphans:
         self._retry = None
         self.reap()
 
-    def _detached_exited(self, container_id: str) -> None:
-        self._ended(container_id, Exit(None, EXIT_UNOBSERVED))
+    def _detached_exited(self, container_id: str, status: int | None) -> None:
+        self._ended(container_id, _exit_of(status))
         self._changed.set()
         self._flush()
+
+
+def _exit_of(status: int | None) -> Exit:
+    return Exit(status, EXIT_UNOBSERVED if status is None else "")
 
 
 def find_started_pid(container_id: str) -> int | None:

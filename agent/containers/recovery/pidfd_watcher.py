@@ -1,6 +1,6 @@
 """Watching of containers that lost their warden and are not children of the agent.
 
-Their exit status is unavailable, but pidfds show when they exit. Processes are identified by the
+Pidfds show when they exit and, since Linux 6.15, with which status. Processes are identified by the
 main pid and start time, by session id, or by MESOS_CONTAINER_ID in their environment.
 """
 
@@ -12,11 +12,17 @@ import os
 import signal
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from agent.os_level.processes import marked_container, start_ticks
 from mesos_py.base import syscalls
+
+# The kernel tells a process's status only after init has reaped the process. That can take a
+# moment, and the first process of a Docker container may never do it.
+_REAP_POLL_S: Final = 0.05
+_REAP_POLLS: Final = 100
 
 
 @dataclass(slots=True)
@@ -28,6 +34,9 @@ class _Group:
     pidfds: dict[int, int] = field(default_factory=dict)
     # Whether processes that outlive the main one may run until SIGKILL is requested.
     in_grace: bool = False
+    # The main process's wait status, once it is known.
+    status: int | None = None
+    reap_timer: asyncio.TimerHandle | None = None
 
 
 class LiveProcess(NamedTuple):
@@ -63,9 +72,12 @@ def find_all(work_dir: str) -> dict[str, LiveProcess]:
 
 
 class PidfdWatcher:
-    """Watches containers through pidfds on the event loop, calling `ended` when one is empty."""
+    """Watches containers through pidfds on the event loop.
 
-    def __init__(self, ended: Callable[[str], None]) -> None:
+    When a container is empty, `ended` receives its id and its wait status, or None if unknown.
+    """
+
+    def __init__(self, ended: Callable[[str, int | None], None]) -> None:
         self._ended = ended
         self._groups: dict[str, _Group] = {}
 
@@ -106,6 +118,8 @@ class PidfdWatcher:
         """Stop watching and leave the containers running."""
         loop = asyncio.get_running_loop()
         for group in self._groups.values():
+            if group.reap_timer is not None:
+                group.reap_timer.cancel()
             for pidfd in group.pidfds.values():
                 loop.remove_reader(pidfd)
                 os.close(pidfd)
@@ -124,10 +138,18 @@ class PidfdWatcher:
                 group.pidfds[pid] = pidfd
                 loop.add_reader(pidfd, self._on_exit, group, pid)
 
-    def _on_exit(self, group: _Group, pid: int) -> None:
-        pidfd = group.pidfds.pop(pid)
-        asyncio.get_running_loop().remove_reader(pidfd)
-        os.close(pidfd)
+    def _on_exit(self, group: _Group, pid: int, polls_left: int = _REAP_POLLS) -> None:
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(group.pidfds[pid])
+        # The main process leads the session. Another one's status says nothing about the task.
+        if pid == group.pid == group.session:
+            with contextlib.suppress(OSError):
+                group.status = syscalls.pidfd_wait_status(group.pidfds[pid])
+                if group.status is None and polls_left:
+                    again = partial(self._on_exit, group, pid, polls_left - 1)
+                    group.reap_timer = loop.call_later(_REAP_POLL_S, again)
+                    return
+        os.close(group.pidfds.pop(pid))
         if pid == group.pid or not group.pidfds:
             self._rescan(group)
 
@@ -136,7 +158,7 @@ class PidfdWatcher:
         self._find(group)
         if not group.pidfds:
             if self._groups.pop(group.container_id, None) is not None:
-                self._ended(group.container_id)
+                self._ended(group.container_id, group.status)
         elif group.pid not in group.pidfds and not group.in_grace:
             self.signal(group.container_id, signal.SIGKILL)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import select
 import shutil
 import signal
@@ -20,6 +21,9 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command
 from tests.kit.agent.fake_master import FakeMaster, eventually, processes_of, until_gone
 from tests.kit.agent.host import Host, warden_of
+
+# Whether the kernel tells a process's exit status to others than its parent.
+TELLS_STATUS = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 15)
 
 
 @pytest.fixture
@@ -54,7 +58,10 @@ async def test_tasks_are_still_monitored_after_both_agent_and_warden_die(master,
     assert processes_of("u") == [pid]
     os.kill(pid, signal.SIGTERM)
     ended = await master.status("u", pb.TASK_FAILED)
-    assert "exit status unknown" in ended.message
+    if TELLS_STATUS:
+        assert ended.exit_status.signal == signal.SIGTERM
+    else:
+        assert "exit status unknown" in ended.message
     master.kill("t", grace_s=0)
     await master.status("t", pb.TASK_KILLED)
     assert processes_of("t") == []
@@ -73,6 +80,29 @@ async def test_tasks_survive_the_death_of_a_reattached_warden(master, host):
     assert processes_of("t") == [pid]
     master.kill("t", grace_s=0)
     await master.status("t", pb.TASK_KILLED)
+    assert processes_of("t") == []
+
+
+@pytest.mark.parametrize("code", [0, 3])
+async def test_exit_code_outlives_the_death_of_a_reattached_warden(master, host, tmp_path, code):
+    agent = await host.start()
+    script = f"sleep 600 & until [ -e {tmp_path}/go ]; do sleep 0.05; done; exit {code}"
+    master.run(command("t", script))
+    await master.status("t", pb.TASK_RUNNING)
+    warden = warden_of(agent)
+    await host.kill()
+    await host.start()
+    os.kill(warden, signal.SIGKILL)
+    await until_gone(warden)
+    master.run(command("new"))
+    await master.status("new", pb.TASK_FINISHED)
+
+    (tmp_path / "go").touch()
+
+    has_succeeded = TELLS_STATUS and code == 0
+    ended = await master.status("t", pb.TASK_FINISHED if has_succeeded else pb.TASK_FAILED)
+    assert ended.exit_status.HasField("exit_code") == TELLS_STATUS
+    assert ended.exit_status.exit_code == (code if TELLS_STATUS else 0)
     assert processes_of("t") == []
 
 
