@@ -94,6 +94,22 @@ class Keeper:
         except OSError:
             return None
 
+    def complete_logs(self, parts: tuple[str, ...]) -> None:
+        """Give an ended task an empty stdout if a crash has interrupted its fetch.
+
+        The fetcher cannot create the file in advance, because recovery takes it for a sign that the
+        command may have started.
+        """
+        if (kept := self.results.get(parts[-1])) is None or not kept.is_fetching:
+            return
+        with (
+            contextlib.suppress(OSError),
+            sandbox.open_root(str(self._work_dir)) as root,
+            sandbox.closing(sandbox.open_directory(root, parts)) as directory,
+        ):
+            found = os.fstat(directory)
+            os.close(sandbox.open_output(directory, sandbox.STDOUT, found.st_uid, found.st_gid))
+
     def discard_files(self, parts: tuple[str, ...]) -> None:
         """Delete all but the logs from the sandbox of a task whose command never started."""
         if parts:

@@ -88,6 +88,7 @@ class SandboxManager:
         """Handle the exit of the container with sandbox `parts`, which is () if it is unknown."""
         if parts:
             self._secrets.remove(parts[-1:])
+            self.keeper.complete_logs(parts)
             self._collector.ended(parts)
             self._collector.deletions.remove_temporary(temp_dirs.parts_of(parts[-1]))
             self.on_ended(parts)

@@ -1,5 +1,6 @@
 """Results and outputs on agents that share no files, with each other or with the client."""
 
+import signal
 import subprocess
 
 import pytest
@@ -105,6 +106,25 @@ def test_run_waits_for_an_agent_that_has_left_the_cluster_and_gets_its_outputs_l
 
     hosts.cli("job", "wait", "train")
     assert hosts.cli("logs", "train").split()[:-1] == FOUND.split()
+
+
+def test_agent_crash_during_a_move_loses_no_outputs_and_leaves_readable_logs(hosts):
+    save_checkpoint_on_a(hosts)
+    other = hosts.start("b")
+    hosts.agents["a"].process.send_signal(signal.SIGSTOP)
+    try:
+        hosts.cli("job", "requeue", "train")
+        until(lambda: any(hosts.disks["b"].path.glob("agents/*/*/*/*/*/runs/latest/stderr")))
+        other.kill()
+    finally:
+        hosts.agents["a"].process.send_signal(signal.SIGCONT)
+    other.start()
+
+    hosts.cli("job", "wait", "train")
+
+    assert hosts.cli("logs", "train").split()[:-1] == FOUND.split()
+    assert "saved" in hosts.cli("logs", "--all", "train")
+    assert "saved" in hosts.cli("logs", "--all", "--follow", "train")
 
 
 @pytest.mark.parametrize("is_moved", [False, True], ids=["same-agent", "other-agent"])
