@@ -91,10 +91,13 @@ def move(
     subprocess.run(_cli(address, "logs", "-f", name), check=True, capture_output=True)
     os.sync()
     check = f"test $(ls out | wc -l) = {count} && test $(stat -c %s out/0) = {size}"
+    # A task with outputs of its own starts only when the copy is on disk, like a later attempt.
+    taking = "--from", name, "--host", "127.0.0.3", "--output", f"{name}.ok"
     master = next(iter(kinds))
     before, peaks, cpu_s = memory_mb("VmRSS"), dict[int, float](), cpu_seconds([master])
     began_s = time.perf_counter()
-    client = running.start(name, _cli(address, "run", "--from", name, "--host", "127.0.0.3", check))
+    argv = _cli(address, "run", *taking, f"{check} && touch {name}.ok")
+    client = running.start(name, ["env", "-C", str(running.directory), *argv])
     while True:
         try:
             client.wait(_SAMPLE_S)

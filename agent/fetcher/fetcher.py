@@ -33,6 +33,7 @@ from agent.os_level import input_times, sandbox
 from agent.os_level.users import User
 from agent.sharing.requester import NOBODY, Requester
 from agent.sharing.slots import FairSlots
+from mesos_py.base import syscalls
 from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
@@ -208,7 +209,7 @@ class Fetcher:
             await self._fetch_all(spec.command, user, destination)
         for source in (each for each in sources if not each.is_own):
             await self._restore(spec, source, user, destination)
-        end_ns = await asyncio.to_thread(_next_tick_ns, os.dup(destination.directory))
+        end_ns = await destination.in_thread(input_times.next_tick_ns)
         for source in (each for each in sources if each.is_own):
             if not await asyncio.to_thread(self.link_outputs, spec, source):
                 await self._restore(spec, source, user, destination)
@@ -245,6 +246,9 @@ class Fetcher:
             finally:
                 sending.cancel()
                 await asyncio.gather(sending, return_exceptions=True)
+        # Once the task runs, its next attempt relies on this copy, also after a power failure.
+        if spec.task is not None and spec.task.outputs:
+            await destination.in_thread(syscalls.syncfs)
 
     async def _fetch_or_refuse(self, fetch: Awaitable[None], destination: _Destination) -> None:
         try:
@@ -444,11 +448,17 @@ class _Destination:
         found = os.fstat(self.stderr)
         os.close(sandbox.open_output(self.directory, sandbox.STDOUT, found.st_uid, found.st_gid))
 
+    async def in_thread[T](self, function: Callable[[int], T]) -> T:
+        """Call a blocking function with the sandbox's descriptor."""
+        assert self.directory is not None
 
-def _next_tick_ns(directory: int) -> int:
-    # The thread has its own descriptor, because a cancelled fetch closes the original.
-    with sandbox.closing(directory):
-        return input_times.next_tick_ns(directory)
+        def call(directory: int) -> T:
+            with sandbox.closing(directory):
+                return function(directory)
+
+        # The thread has its own descriptor, because a cancelled fetch closes the original. The
+        # shield keeps a cancellation from dropping the call before it has closed its own.
+        return await asyncio.shield(asyncio.to_thread(call, os.dup(self.directory)))
 
 
 def _key(owner: int | str, item: Item) -> Key:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
+from typing import Final
 
 from agent.fetcher.archives import write_all
 from agent.fetcher.tree import Tree, UnsafeEntry
 from mesos_py.model.output_paths import Selection
 from mesos_py.model.sandbox_archive import Kind, Record, malformed
+
+_WRITEBACK_BYTES: Final = 32 << 20
 
 
 class Restorer:
@@ -75,8 +78,15 @@ class Restorer:
     def _file(self, record: Record, parts: list[str]) -> None:
         fd = self._tree.file(parts, record.mode & 0o777)
         try:
+            size = queued = 0
             while (part := self._next(Kind.DATA, Kind.END)).kind is Kind.DATA:
                 write_all(fd, part.data)
+                size += len(part.data)
+                if size - queued >= _WRITEBACK_BYTES:
+                    # For pages that are still dirty, this only starts the write to disk. Little is
+                    # then left for the flush at the end.
+                    os.posix_fadvise(fd, queued, size - queued, os.POSIX_FADV_DONTNEED)
+                    queued = size
                 self._written += len(part.data)
                 self._progress(self._written)
             _set_time(fd, record)

@@ -1,5 +1,7 @@
 """Results and outputs on agents that share no files, with each other or with the client."""
 
+import os
+import shutil
 import signal
 import subprocess
 
@@ -125,6 +127,29 @@ def test_agent_crash_during_a_move_loses_no_outputs_and_leaves_readable_logs(hos
     assert hosts.cli("logs", "train").split()[:-1] == FOUND.split()
     assert "saved" in hosts.cli("logs", "--all", "train")
     assert "saved" in hosts.cli("logs", "--all", "--follow", "train")
+
+
+@pytest.mark.needs("mkfs.ext4", "e2fsck", "debugfs")
+@pytest.mark.skipif(not os.access("/dev/loop0", os.W_OK), reason="needs loop devices")
+def test_copied_outputs_are_on_disk_when_the_next_attempt_starts(hosts, tmp_path):
+    save_checkpoint_on_a(hosts)
+    image, after_power_failure = tmp_path / "disk", tmp_path / "copy"
+    subprocess.run(["mkfs.ext4", "-q", image, "100M"], check=True)
+    other = hosts.start("b")
+    other.stop()
+    mount = "mount", "-o", "loop", image, other.work_dir
+    subprocess.run([*hosts.disks["b"].prefix, *mount], check=True)
+    other.start()
+
+    hosts.cli("job", "requeue", "train", "--wait")
+
+    # The image lacks whatever is only in the file system's cache.
+    shutil.copy(image, after_power_failure)
+    subprocess.run(["e2fsck", "-fy", after_power_failure], capture_output=True)
+    root = hosts.disks["b"].path
+    (path,) = root.glob("agents/*-S*/*/*/*/*/runs/*-*/out/weights")
+    read = "debugfs", "-R", f"cat {path.relative_to(root)}", after_power_failure
+    assert subprocess.run(read, capture_output=True).stdout == path.read_bytes()
 
 
 @pytest.mark.parametrize("is_moved", [False, True], ids=["same-agent", "other-agent"])
