@@ -26,6 +26,7 @@ MAX_OVERHEAD: Final = 0.1
 _SAMPLE_S: Final = 0.5
 _NEED: Final = Resources.of(cpus=0.1, mem=32)
 _BLOCK: Final = 1 << 20
+_BATCHES: Final = 10
 
 
 def run(quick: bool) -> Result:
@@ -161,9 +162,9 @@ class _SmallTasks(mesos_py.Scheduler):
 def keep(address: str, tasks: int) -> dict[str, float]:
     """Return the seconds for small tasks that keep their results, and for ones that do not."""
     found: dict[str, float] = defaultdict(float)
-    # The order cancels out a drift in the machine's speed.
-    for name in ("kept", "not kept", "not kept", "kept"):
-        scheduler = _SmallTasks(tasks // 2, keeps_results=name == "kept")
+    # Short batches in this order cancel out a drift in the machine's speed.
+    for name in ("kept", "not kept", "not kept", "kept") * (_BATCHES // 2):
+        scheduler = _SmallTasks(tasks // _BATCHES, keeps_results=name == "kept")
         began_s = time.perf_counter()
         SchedulerDriver(scheduler, mesos_py.FrameworkInfo(name="small"), address).run()
         found[name] += time.perf_counter() - began_s
