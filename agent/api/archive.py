@@ -57,12 +57,16 @@ class Archiver:
             else:
                 yield from self._directory(fd, b"", parts, 0)
 
+    def tree(self, path: str, kept: Kept) -> Tree:
+        """Return the sandbox at `path`, as far as the caller may read it."""
+        return Tree(path, kept, self._open_folder)
+
     def outputs(self, path: str, kept: Kept, kind: str) -> Iterator[Record]:
         """Yield the outputs of the sandbox at `path`. Blocks.
 
         `kind` is one of the virtual paths in `sandbox_archive`.
         """
-        tree = Tree(path, kept, self._open_folder)
+        tree = self.tree(path, kept)
         with self.open_directory([]) as fd:
             yield _head(Kind.DIRECTORY, b"", os.fstat(fd))
         patterns, unmatched, has_files, depth = tree.patterns(), set(kept.patterns), False, 0

@@ -324,22 +324,25 @@ class FileService(AgentFilesServicer):
             archiver = archive.Archiver(
                 open_whole, partial(_open_directory, directory, location, allowed)
             )
-            needs_results = path not in FILES
+            where = location.sandbox if location is not None else self._default_sandbox(key)
+            root, kept = "/".join((self._work_dir, *where)), self._kept(container_id)
+            # Outputs that move on are deleted, or rewritten through the next attempt's hard links.
+            # Once they have, only a path without any of them is safe to copy.
+            needs_results, needs_outputs = path not in FILES, True
+            if needs_results and not wants_outputs and kept is not None and kept.is_superseded:
+                needs_outputs = archiver.tree(root, kept).has_outputs_at(parts)
             if needs_results:
-                self._require_results(key, container_id, wants_outputs=wants_outputs)
+                self._require_results(key, container_id, wants_outputs=needs_outputs)
             if not wants_outputs:
                 yield from archiver.records(parts)
-            elif (kept := self._kept(container_id)) is None:
+            elif kept is None:
                 reason = "has no results that the agent keeps; name a path, as in TASK:PATH"
                 raise NotFound("task", key[1], reason)
-            elif kept.is_fetching:
-                raise NotFound("task", key[1], "has not started, so it has no outputs")
             else:
-                where = location.sandbox if location is not None else self._default_sandbox(key)
-                yield from archiver.outputs("/".join((self._work_dir, *where)), kept, request.path)
+                yield from archiver.outputs(root, kept, request.path)
             if needs_results:
                 # The files may have been removed during the copy.
-                self._require_results(key, container_id, wants_outputs=wants_outputs)
+                self._require_results(key, container_id, wants_outputs=needs_outputs)
 
     def _require_results(self, key: TaskKey, container_id: str, *, wants_outputs: bool) -> None:
         if (removal := self._removals.of_container(container_id)) is not None:
@@ -349,6 +352,8 @@ class FileService(AgentFilesServicer):
             when = _format_timestamp(kept.removed_wall_s)
             reason = f"its results were removed at {when}, because the agent's disk was full"
             raise NotFound("task", key[1], f"{reason}; its logs are kept")
+        if kept is not None and kept.is_fetching:
+            raise NotFound("task", key[1], "has not started, so it has no files but its logs")
         if wants_outputs and kept is not None and kept.is_superseded:
             raise NotFound("task", key[1], "its outputs have passed to a later attempt")
 

@@ -74,7 +74,9 @@ class Keeper:
         if (kept := self.results.get(container_id)) is None or not kept.predecessor:
             return
         earlier = tuple(kept.predecessor)
-        self.results.update(earlier[-1], is_superseded=True, is_trimmed=False)
+        # Attempts that linked the same files and then failed to start lose them too.
+        for each in self.results.sharing(container_id) - {container_id}:
+            self.results.update(each, is_superseded=True, is_trimmed=False, predecessor=())
         self.results.update(container_id, predecessor=())
         if (superseded := self.results.get(earlier[-1])) is not None:
             self._change(earlier, superseded, result_trees.Tree.trim)

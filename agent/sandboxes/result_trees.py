@@ -155,6 +155,15 @@ class Tree:
                 if not entry.is_entered:
                     yield entry
 
+    def has_outputs_at(self, parts: list[str]) -> bool:
+        """Return whether a path is declared as an output, or is a folder that has one."""
+        patterns = list(self.patterns())
+        if parts and _selects(patterns, "/".join(parts)):
+            return True
+        with contextlib.closing(self.walk(patterns, only_declared=True)) as entries:
+            below = (each for each in entries if each.parts[: len(parts)] == parts)
+            return any(each.declared and each.role is not Role.LOG for each in below)
+
     def _is_selected(self, entry: Entry, kind: str) -> bool:
         if entry.role is Role.LOG:
             # Reading a log also reads its rotated parts.

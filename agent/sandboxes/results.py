@@ -105,6 +105,15 @@ class Results:
     def ids(self) -> set[str]:
         return set(self._all.copy())
 
+    def sharing(self, container_id: str) -> set[str]:
+        """Return a container and all others that have hard links to the same outputs."""
+        records = self._all.copy().items()
+        pairs = [{name, kept.predecessor[-1]} for name, kept in records if kept.predecessor]
+        found = {container_id}
+        while more := {name for pair in pairs if pair & found for name in pair} - found:
+            found |= more
+        return found
+
     def add(self, container_id: str, kept: Kept) -> None:
         """Store the record of a container that is about to start."""
         self._all[container_id] = kept

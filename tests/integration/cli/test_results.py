@@ -126,6 +126,12 @@ def test_agent_crash_during_a_move_loses_no_outputs_and_leaves_readable_logs(hos
 
     assert hosts.cli("logs", "train").split()[:-1] == FOUND.split()
     assert "saved" in hosts.cli("logs", "--all", "train")
+    sandboxes = hosts.disks["b"].path.glob("agents/*-S*/*/*/*/*/runs/*-*")
+    (interrupted,) = (each for each in sandboxes if not (each / "out").exists())
+    (interrupted / "out").mkdir()  # as if the transfer had begun
+    ended = hosts.run("cp", f"{interrupted.parents[1].name}:out", "partial")
+    assert ended.code == 1
+    assert "has not started" in ended.err
     assert "saved" in hosts.cli("logs", "--all", "--follow", "train")
 
 
@@ -191,8 +197,27 @@ def test_outputs_move_to_the_next_attempt_so_that_no_mixed_checkpoint_stays_behi
     first, _ = (hosts.files / "tasks").read_text().split()
 
     assert "have passed to a later attempt" in hosts.run("cp", first, "first").err
-    until(lambda: "is not in the sandbox" in hosts.run("cp", f"{first}:tasks", "-").err)
+    assert "have passed to a later attempt" in hosts.run("cp", f"{first}:tasks", "-").err
+    runs = next(hosts.disks["a"].path.glob(f"agents/*-S*/*/*/*/{first}/runs/latest"))
+    until(lambda: not (runs / "tasks").exists())
     assert hosts.cli("cp", f"{first}:scratch", "-") == "1"
+
+
+def test_outputs_that_have_moved_cannot_be_copied_even_if_a_crash_has_left_some(hosts):
+    hosts.start("a")
+    command = "mkdir -p out; echo $MESOS_TASK_ID >> out/tasks; touch out/.note; exit 1"
+    hosts.run("run", "--output", "out/*", "--retry", "1", "--retry-delay", "0.1s", command)
+    first, _ = hosts.cli("cp", "1:out/tasks", "-").split()
+    (left,) = hosts.disks["a"].path.glob(f"agents/*-S*/*/*/*/{first}/runs/*-*/out")
+    until(lambda: not (left / "tasks").exists())
+    hosts.cli("cp", f"{first}:out", "other-results")
+
+    (left / "tasks").write_text("written by a later attempt")
+
+    for path in ("out", "out/tasks"):
+        ended = hosts.run("cp", f"{first}:{path}", "mixed")
+        assert ended.code == 1
+        assert "have passed to a later attempt" in ended.err
 
 
 def test_gang_members_get_the_leaders_newest_checkpoint_and_keep_their_own_files(hosts):

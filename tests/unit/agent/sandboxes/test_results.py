@@ -12,6 +12,7 @@ from agent.sandboxes import result_trees
 from agent.sandboxes.census import Running
 from agent.sandboxes.host import Host
 from agent.sandboxes.inventory import Size
+from agent.sandboxes.keeper import Keeper
 from agent.sandboxes.results import Kept, Results
 from agent.sandboxes.shortage import WARNING_S
 from mesos_py.errors import Conflict
@@ -244,3 +245,17 @@ def test_torn_record_keeps_everything_and_a_newer_one_is_refused(tmp_path):
     write(tmp_path, {"sandboxes/results/a": '{"format": 3}'})
     with pytest.raises(UnsupportedFormat):
         Results(str(tmp_path))
+
+
+def test_running_attempt_supersedes_its_predecessor_and_the_attempts_that_never_started(world):
+    earlier = parts_of(end(world, "earlier"))
+    results = world.collector.results
+    results.add("unrelated", Kept(["declared"]))
+    for name in ("unstarted", "failed-in-set-up"):
+        results.add(name, Kept(["declared"], predecessor=earlier))
+    results.add("running", Kept(["declared"], predecessor=(*earlier[:-1], "failed-in-set-up")))
+
+    Keeper(Path("/nonexistent"), world.collector).running("running")
+
+    superseded = {name for name in results.ids() if results.get(name).is_superseded}
+    assert superseded == {"earlier", "unstarted", "failed-in-set-up"}
