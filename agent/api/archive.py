@@ -23,7 +23,7 @@ from mesos_py.errors import MesosPyError, NotFound, Refused
 from mesos_py.model.output_paths import NOT_WRITTEN
 from mesos_py.model.project_files import VENV
 from mesos_py.model.sandbox_archive import GIVEN, MAX_DEPTH, OUTPUTS, Kind, Record
-from mesos_py.model.task_output import ALTERED, describe_gap, reuse_response_buffers
+from mesos_py.model.task_output import describe_gap, reuse_response_buffers
 from mesos_py.v1.agent_pb2 import LogChunk
 
 CHUNK_BYTES: Final = 1024 * 1024
@@ -172,8 +172,8 @@ def _file_records(file: LogFile, name: bytes) -> Iterator[Record]:
         at = start + len(data)
     if file.lossy:
         yield from _missing(b"", "log rotation may have lost output")
-    if file.is_altered():
-        yield from _missing(b"", ALTERED)
+    if damage := file.damage():
+        yield from _missing(b"", damage)
     yield Record(Kind.END)
 
 

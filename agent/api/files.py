@@ -38,7 +38,7 @@ from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unava
 from mesos_py.model import sandbox_archive
 from mesos_py.model.history_records import NAMES_SANDBOX
 from mesos_py.model.streams import REPLAY_BYTES
-from mesos_py.model.task_output import ALTERED, FILES
+from mesos_py.model.task_output import FILES
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.telemetry import logs
@@ -266,10 +266,11 @@ class FileService(AgentFilesServicer):
                 at = _resolve_offset(first, end, request.offset)
                 async for chunk in _read_chunks(file, at, end, request.length):
                     yield chunk
-                if is_cut and not 0 < request.length <= end - at:
+                wants_the_end = not 0 < request.length <= end - at
+                if wants_the_end and is_cut:
                     raise Refused(unwritten_output.REASON)
-                if not 0 < request.length <= end - at and await asyncio.to_thread(file.is_altered):
-                    raise Refused(ALTERED)
+                if wants_the_end and (damage := await asyncio.to_thread(file.damage)):
+                    raise Refused(damage)
             finally:
                 file.close()
             return
@@ -394,8 +395,8 @@ class FileService(AgentFilesServicer):
                                 return
                     if is_cut:
                         raise Refused(unwritten_output.REASON)
-                    if ended and await asyncio.to_thread(file.is_altered):
-                        raise Refused(ALTERED)
+                    if ended and (damage := await asyncio.to_thread(file.damage)):
+                        raise Refused(damage)
                     if ended:
                         return
                     await _wait_for_change(changed, POLL_INTERVAL_S)

@@ -21,7 +21,6 @@ from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 from mesos_py.model.task_output import (
-    ALTERED,
     FILES,
     MAX_CURSORS,
     MAX_RESPONSE_BYTES,
@@ -181,8 +180,8 @@ class OutputReader:
                 chunk.error = unwritten_output.REASON
             elif chunk.last and file.lossy:
                 chunk.error = "rotation truncated the file while the task was writing to it"
-            elif chunk.last and file.is_altered():
-                chunk.error = ALTERED
+            elif chunk.last and (damage := file.damage()):
+                chunk.error = damage
         return chunk if data or cursor.ended or at != cursor.offset else None
 
     def _unchanged(self, cursor: _Cursor) -> bool:

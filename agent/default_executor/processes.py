@@ -18,7 +18,6 @@ from agent.default_executor.temporary import MemberTempDirs
 from agent.default_executor.traversal import allow_traversal
 from agent.os_level import sandbox, volume_links
 from agent.os_level.processes import (
-    IDENTIFY_RETRY_S,
     Processes,
     leads_session,
     start_ticks,
@@ -200,5 +199,5 @@ class TaskProcesses:
             self._secrets.remove(self._secrets_owner(task_id))
             self._temp_dirs.remove(task_id)
             self._ended(task_id, Exit(status, unknown))
-        if self._processes.needs_rescan:
-            asyncio.get_running_loop().call_later(IDENTIFY_RETRY_S, self._reap)
+        if (delay_s := self._processes.rescan_s) is not None:
+            asyncio.get_running_loop().call_later(delay_s, self._reap)

@@ -7,7 +7,7 @@ The pipes have names, in WORK_DIR/pipes, so that the agent can take over the cop
 dies. A task holds its pipes open for reading too. It therefore never gets SIGPIPE, and only waits
 while no process copies. A pipe is removed when all its data is in the log, which is how the agent
 knows that the log is complete. While its log cannot be written, a pipe has the mode bit STALLED,
-because changing a mode needs no disk space.
+because changing a mode needs no disk space. Another bit lets any process report lost output.
 
 The warden imports this module, so its imports must stay small.
 """
@@ -32,9 +32,12 @@ DIRECTORY: Final = "pipes"
 MAX_UNWRITTEN_BYTES: Final = 4 << 20
 RETRY_S: Final = 0.25
 STALLED: Final = stat.S_ISVTX
+_HAS_LOST_OUTPUT: Final = stat.S_IXUSR
 # An extended attribute with the number of bytes that a finished log should have, including its
 # rotated parts. It is set if the file has another size.
 LENGTH: Final = "user.mesos_py.length"
+# The value of LENGTH if a filter was killed before it had passed on all the output.
+UNKNOWN_LENGTH: Final = -1
 _READ_BYTES: Final = 65536
 # Enough to empty the kernel's buffer, but finite if a leftover process keeps writing.
 _LAST_READS: Final = 256
@@ -51,14 +54,22 @@ def paths_of(container_id: str) -> list[str]:
     return [path_of(container_id, name) for name in _NAMES]
 
 
-def is_output_filter(pid: int) -> bool:
-    """Return whether a process reads from another process and writes to a task's log pipe."""
-    try:
-        source, *targets = (os.readlink(f"/proc/{pid}/fd/{fd}") for fd in range(3))  # noqa: PTH115
-    except OSError:
-        return False
-    folders = (each.split("/")[-2:-1] for each in targets)
-    return source.startswith("pipe:") and [DIRECTORY] in folders
+def mark_cut_off(work_dir: str, container_id: str) -> None:
+    """Record that some of a running container's output will never reach its logs."""
+    for path in paths_of(container_id):
+        with contextlib.suppress(OSError):
+            mode = os.lstat(f"{work_dir}/{path}").st_mode
+            os.chmod(f"{work_dir}/{path}", mode | _HAS_LOST_OUTPUT)  # noqa: PTH101
+
+
+def add_notice(work_dir: str, container_id: str, text: str) -> None:
+    """Add text to a running container's stderr, unless the pipe is full."""
+    path = f"{work_dir}/{path_of(container_id, sandbox.STDERR)}"
+    with (
+        contextlib.suppress(OSError),
+        sandbox.closing(os.open(path, _OPEN | os.O_NONBLOCK)) as pipe,
+    ):
+        os.write(pipe, text.encode())
 
 
 class _Stream:
@@ -106,15 +117,19 @@ class _Stream:
         self.log = log
 
     def record_length(self) -> None:
-        """Let readers detect that the task has truncated the log or has written to it directly."""
-        if self.has_output and self.length not in (None, os.fstat(self.log).st_size):
+        """Let readers detect that the log differs from what the task printed."""
+        length = self.length if self.has_output else None
+        if os.fstat(self.pipe).st_mode & _HAS_LOST_OUTPUT:
+            length = UNKNOWN_LENGTH
+        if length not in (None, os.fstat(self.log).st_size):
             with contextlib.suppress(OSError):  # Extended attributes may be unsupported.
-                os.setxattr(self.log, LENGTH, f"{self.length}".encode())
+                os.setxattr(self.log, LENGTH, f"{length}".encode())
 
 
 def _set_stalled(stream: _Stream, is_stalled: bool) -> None:
     with contextlib.suppress(OSError):
-        os.fchmod(stream.pipe, 0o600 | (STALLED if is_stalled else 0))
+        kept = os.fstat(stream.pipe).st_mode & _HAS_LOST_OUTPUT
+        os.fchmod(stream.pipe, 0o600 | kept | (STALLED if is_stalled else 0))
 
 
 class LogPipes:

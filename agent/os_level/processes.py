@@ -16,10 +16,9 @@ import contextlib
 import os
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
-from agent.os_level.log_pipes import is_output_filter
 from mesos_py.base.consumption import UNMEASURED, Consumption
 
 # Identifies processes that have left their container's session or process group.
@@ -32,8 +31,11 @@ OOM_SCORE: Final = "/proc/self/oom_score_adj"
 IDENTIFY_RETRY_S: Final = 0.002
 _IDENTIFY_TIMEOUT_S: Final = 2.0
 _NO_ENVIRONMENT_S: Final = 0.1
-# How long a filter, as in `exec > >(tee log)`, may pass on output after the main process exits.
-FILTER_S: Final = 2.0
+# The interval at which spared orphans are examined again.
+SPARED_RETRY_S: Final = 0.02
+
+# Takes the pids of an exited container's orphans, and returns those to kill now.
+type ChooseVictims = Callable[[Collection[int]], Collection[int]]
 
 
 def reset_oom_score(score_file: str) -> None:
@@ -59,7 +61,7 @@ class _Group:
 
     __slots__ = (
         *("container_id", "has_ended", "heir", "in_grace", "is_spared", "orphans", "pid", "status"),
-        *("filters_until_s", "used"),
+        *("choose_victims", "is_killed", "used"),
     )
 
     def __init__(self, container_id: str, pid: int) -> None:
@@ -76,8 +78,9 @@ class _Group:
         self.is_spared = False
         # The id of another container that adopts this container's orphans, or "".
         self.heir = ""
-        # Until this monotonic time, the orphans are not killed if one of them is an output filter.
-        self.filters_until_s = 0.0
+        self.choose_victims: ChooseVictims = list
+        # Whether SIGKILL was requested, after which no orphan is spared.
+        self.is_killed = False
         self.used = UNMEASURED
 
 
@@ -90,6 +93,7 @@ class Processes:
         shared: bool = False,
         marker: bytes = MARKER,
         others: Callable[[int], bool] | None = None,
+        sparing: Callable[[str], ChooseVictims] = lambda _: list,
     ) -> None:
         """Create the tracker.
 
@@ -99,9 +103,12 @@ class Processes:
             others: With `shared`, returns whether other code may be waiting for a pid. All
                 remaining children are reaped, so call `reap` again when the answer changes. If
                 None, only tracked children are reaped.
+            sparing: Gets the id of a container whose main process has exited, and returns the
+                function that decides when its orphans are killed.
         """
         self._shared = shared
         self._others = others
+        self._sparing = sparing
         self._marker = marker
         self._groups: dict[str, _Group] = {}
         # Unreaped main processes and known orphans.
@@ -112,7 +119,7 @@ class Processes:
         self._unidentified: dict[int, float] = {}
         # Children that could not be identified before their deadline.
         self._unrelated: set[int] = set()
-        self._awaits_filters = False
+        self._has_spared = False
 
     def __len__(self) -> int:
         return len(self._groups)
@@ -121,9 +128,11 @@ class Processes:
         return container_id in self._groups
 
     @property
-    def needs_rescan(self) -> bool:
-        """Whether `reap` must be called again after `IDENTIFY_RETRY_S`, even without SIGCHLD."""
-        return bool(self._unidentified) or self._awaits_filters
+    def rescan_s(self) -> float | None:
+        """The delay after which `reap` must be called even without SIGCHLD, or None."""
+        if self._unidentified:
+            return IDENTIFY_RETRY_S
+        return SPARED_RETRY_S if self._has_spared else None
 
     def running(self) -> list[tuple[str, int]]:
         """Return (container id, main pid) for each container that still has processes."""
@@ -157,6 +166,7 @@ class Processes:
         group = self._groups.get(container_id)
         if group is None:
             return
+        group.is_killed |= number == signal.SIGKILL
         group.in_grace = spare and number != signal.SIGKILL
         if not group.has_ended:
             # The leader is unreaped, so the group id cannot have been reused.
@@ -182,13 +192,11 @@ class Processes:
         if not self._exiting:
             self._unidentified.clear()
         ended: list[Exited] = []
-        self._awaits_filters, now_s = False, time.monotonic()
+        self._has_spared = False
         for group in list(self._exiting.values()):
             if group.orphans:
-                if now_s < group.filters_until_s and any(map(is_output_filter, group.orphans)):
-                    self._awaits_filters = True
-                elif not group.in_grace:
-                    self._signal_orphans(group, signal.SIGKILL)
+                if not group.in_grace:
+                    self._kill_leftovers(group)
             elif not self._unidentified:
                 del self._exiting[group.container_id]
                 if self._groups.get(group.container_id) is group:
@@ -210,6 +218,15 @@ class Processes:
             except ChildProcessError:
                 return
 
+    def _kill_leftovers(self, group: _Group) -> None:
+        victims = group.orphans if group.is_killed else group.choose_victims(group.orphans)
+        if len(victims) == len(group.orphans):
+            self._signal_orphans(group, signal.SIGKILL)
+            return
+        self._has_spared = True
+        for pid in victims:
+            _kill(pid, signal.SIGKILL)
+
     def _collect(self) -> None:
         for pid, status in self._wait():
             group = self._owner.pop(pid, None)
@@ -217,7 +234,7 @@ class Processes:
                 continue
             if pid == group.pid:
                 group.has_ended, group.status = True, status
-                group.filters_until_s = time.monotonic() + FILTER_S
+                group.choose_victims = self._sparing(group.container_id)
                 self._exiting[group.container_id] = group
             else:
                 group.orphans.discard(pid)

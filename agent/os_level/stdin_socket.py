@@ -10,6 +10,7 @@ import contextlib
 import fcntl
 import os
 import socket
+import stat
 import struct
 import termios
 from collections.abc import Iterator
@@ -21,6 +22,9 @@ REQUEST: Final = struct.Struct(">Q?HH")
 REPLY: Final = struct.Struct(">Q?")
 # The maximum data per request, which fits the kernel's default socket buffer.
 MAX_DATA_BYTES: Final = 128 * 1024
+# The mode bit of the pipe that is a task's own stdin. Any process of the task may inherit that
+# pipe, so reading from it does not make a process an output filter.
+TASK_STDIN: Final = stat.S_ISVTX
 _PIPE_BYTES: Final = 512 * 1024
 _REQUEST_TIMEOUT_S: Final = 1.0
 
@@ -60,6 +64,7 @@ class StdinServer:
     def open_pipe(self) -> int:
         """Create a pipe for the task's stdin. Keep the write end, and return the read end."""
         reading, self.fd = os.pipe()
+        os.fchmod(reading, 0o600 | TASK_STDIN)
         os.set_blocking(self.fd, False)
         with contextlib.suppress(OSError):
             fcntl.fcntl(self.fd, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)

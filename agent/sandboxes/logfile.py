@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from agent.os_level import sandbox
-from agent.os_level.log_pipes import LENGTH
+from agent.os_level.log_pipes import LENGTH, UNKNOWN_LENGTH
+from mesos_py.model.task_output import ALTERED, CUT_OFF
 
 # Upper bound for --max-log-files.
 MAX_PARTS: Final = 100
@@ -86,13 +87,15 @@ class LogFile:
     def lossy(self) -> bool:
         return self._rotation.lossy
 
-    def is_altered(self) -> bool:
-        """Return whether this is an ended task's log that differs from what the task printed."""
+    def damage(self) -> str:
+        """Return why an ended task's log differs from what the task printed, or ""."""
         if self._directory < 0:
-            return False
+            return ""
+        if (length := expected_length(self.fd)) == UNKNOWN_LENGTH:
+            return CUT_OFF
         # A deleted log continues in a new file, which this reader does not see.
         is_deleted = not os.fstat(self.fd).st_nlink
-        return is_deleted or expected_length(self.fd) not in (None, self.bounds()[2])
+        return ALTERED if is_deleted or length not in (None, self.bounds()[2]) else ""
 
     def mark_delivered(self, position: int) -> None:
         """Allow rotation to discard the bytes before `position`."""

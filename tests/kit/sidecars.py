@@ -79,6 +79,16 @@ class SidecarContract:
         assert task["exit_code"] == 3
         assert "sidecar 'logs' exited with status 4" in task["message"]
 
+    def test_output_filters_of_a_step_and_of_the_command_finish(self, host):
+        script = "mkfifo {0}; (sleep 0.3; cat) < {0} & exec > {0}; echo {0}"
+        apply(
+            host,
+            setup=[{"name": "one", "command": script.format("step")}],
+            command=script.format("main"),
+        )
+
+        assert host.output(ended(host)) == ["step", "main"]
+
     @pytest.mark.parametrize(("code", "output"), [(0, ["main"]), (5, [])])
     def test_step_can_use_a_sidecar_that_starts_before_it(self, host, code, output):
         steps = [

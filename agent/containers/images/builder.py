@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
+import sys
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +18,7 @@ from agent.containers.images.files import ImageFiles
 from agent.containers.images.store.manager import Image
 from agent.containers.users.accounts import Identity
 from agent.containers.users.handover import hand_over
+from agent.core.state.device_edits import Hook
 from agent.core.state.effects import ContainerSpec
 from agent.core.tasks.launch import SHELL
 from agent.devices.oci import open_to_all_users
@@ -25,6 +27,7 @@ from agent.os_level import resolver
 from agent.os_level.users import User, has_capability
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import CA_FILE, ENDPOINT
+from mesos_py.model.task_output import PIPED_LABEL
 
 _CAP_SYS_RESOURCE: Final = 24
 
@@ -102,9 +105,19 @@ class BundleBuilder:
                 )
                 raise InvalidValue("working directory", process["cwd"], reason)
             process = oci.with_late_chdir(process)
+        if spec.has_label(PIPED_LABEL) and not process["terminal"]:
+            edits = replace(edits, hooks=(*edits.hooks, self._holder_hook(spec)))
         config = oci.configuration(replace(spec, device_edits=edits), process, mounted, self._host)
         bundle.write_config(config, image.digest, rootfs.stop_signal(image), image.source_digest)
         return chosen
+
+    def _holder_hook(self, spec: ContainerSpec) -> Hook:
+        """Return the hook that lets the filters of a task's output finish."""
+        script = Path(__file__).with_name("init_holder.py")
+        python = (sys.executable, "-I", "-S", "-X", "utf8", str(script), str(script.parents[3]))
+        # The shell ignores a failure, because a sidecar may restart after this release is deleted.
+        arguments = (SHELL, "-c", '"$@"; true', "sh", *python, self._work_dir, spec.container_id)
+        return Hook("createRuntime", SHELL, arguments)
 
     def _agent_binds(self, bundle: Bundle, spec: ContainerSpec) -> dict[str, Bind]:
         """Return the bind mounts of the files that the agent provides, by path in the container."""

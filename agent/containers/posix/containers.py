@@ -96,7 +96,7 @@ class Containers:
         self.stdin = StdinSockets(work_dir)
         self.output = PipedOutput(work_dir, self._on_stall)
         self.supervisors = Supervisors(work_dir, self._on_supervisor_report)
-        self.orphans = Orphans(self.ended, events.flush_container_events)
+        self.orphans = Orphans(work_dir, self.ended, events.flush_container_events)
         self.isolator_runner = IsolatorRunner([])
         self.probes = CommandProbes(warden.send, events.probe_ended)
         self.nested_processes = NestedProcesses(warden.send)

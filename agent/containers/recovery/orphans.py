@@ -15,6 +15,7 @@ from typing import Final
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED
 from agent.core.state.records import Exit
+from agent.os_level.output_filters import sparing_filters
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     Processes,
@@ -34,10 +35,12 @@ class Orphans:
     `ended` is called for each container that exits, and `flush` after each batch.
     """
 
-    def __init__(self, ended: Callable[[str, Exit], None], flush: Callable[[], None]) -> None:
+    def __init__(
+        self, work_dir: str, ended: Callable[[str, Exit], None], flush: Callable[[], None]
+    ) -> None:
         self._ended = ended
         self._flush = flush
-        self._orphans = Processes(shared=True)
+        self._orphans = Processes(shared=True, sparing=sparing_filters(work_dir))
         self._detached = pidfd_watcher.PidfdWatcher(self._detached_exited)
         self._retry: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
@@ -94,9 +97,9 @@ class Orphans:
     def reap(self) -> None:
         for container_id, status, _ in self._orphans.reap():
             self._ended(container_id, _exit_of(status))
-        if self._orphans.needs_rescan and self._retry is None:
+        if (delay_s := self._orphans.rescan_s) is not None and self._retry is None:
             loop = asyncio.get_running_loop()
-            self._retry = loop.call_later(IDENTIFY_RETRY_S, self._reap_again)
+            self._retry = loop.call_later(delay_s, self._reap_again)
         self._changed.set()
         self._flush()
 

@@ -14,6 +14,7 @@ from typing import Final
 
 from agent.containers.supervisor.protocol import NAME_VARIABLE, Program
 from agent.os_level import processes
+from agent.os_level.output_filters import OutputFilters
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError
@@ -52,11 +53,13 @@ class Child:
 class Children:
     """A supervisor's running programs. Call `advance` after SIGCHLD and at the time `due_s()`."""
 
-    def __init__(self, work_dir: str) -> None:
+    def __init__(self, work_dir: str, container_id: str) -> None:
         # Keep the programs in the supervisor's POSIX session, so that the warden can find them if
         # the supervisor is killed.
         self._spawner = Spawner(work_dir, sessions=False)
-        self._processes = processes.Processes(marker=_MARKER)
+        self._processes = processes.Processes(
+            marker=_MARKER, sparing=lambda _: OutputFilters(work_dir, container_id).choose_victims
+        )
         self._stops = OrderedStops(_report_signals)
         self._running: dict[str, Child] = {}
 
@@ -88,8 +91,8 @@ class Children:
         times = [each.kill_s for each in self._running.values()]
         if (wait_s := self._stops.wait_s()) is not None:
             times.append(time.monotonic() + wait_s)
-        if self._processes.needs_rescan:
-            times.append(time.monotonic() + processes.IDENTIFY_RETRY_S)
+        if (rescan_s := self._processes.rescan_s) is not None:
+            times.append(time.monotonic() + rescan_s)
         return min(times, default=math.inf)
 
     def advance(self) -> None:

@@ -74,7 +74,7 @@ class Supervisor:
 
     def __init__(self, work_dir: str, directory: str, plan: Plan) -> None:
         self._directory, self._plan = directory, plan
-        self._children = Children(work_dir)
+        self._children = Children(work_dir, plan["main"]["request"]["id"])
         self._sidecars: list[_Sidecar] = []
         self._main: Child | None = None
         self._is_stopping = False

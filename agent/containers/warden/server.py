@@ -28,12 +28,8 @@ from typing import Any, Final, cast
 from agent.containers.warden import protocol
 from agent.containers.warden.probes import Probes
 from agent.os_level.log_pipes import LogPipes
-from agent.os_level.processes import (
-    IDENTIFY_RETRY_S,
-    OOM_SCORE,
-    Processes,
-    reset_oom_score,
-)
+from agent.os_level.output_filters import sparing_filters
+from agent.os_level.processes import OOM_SCORE, Processes, reset_oom_score
 from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
@@ -80,7 +76,7 @@ class Warden:
         self._unpacker = protocol.Unpacker()
         self._log_pipes = LogPipes(work_dir, self._on_stall)
         self._spawner = Spawner(work_dir, log_pipes=self._log_pipes)
-        self._processes = Processes()
+        self._processes = Processes(sparing=sparing_filters(work_dir))
         # Queued starts. A signal cancels one by removing its id from `_waiting`.
         self._starts: deque[StartRequest] = deque()
         self._waiting: set[str] = set()
@@ -129,7 +125,7 @@ class Warden:
         while not self._done:
             for key, mask in self._selector.select(self._select_timeout_s()):
                 key.data(mask)
-            if self._processes.needs_rescan:
+            if self._processes.rescan_s is not None:
                 self._reap()
             self._kill_probes(self._probes.overdue())
             self._advance_stops()
@@ -187,11 +183,9 @@ class Warden:
         """Return the select timeout in seconds, or None to wait indefinitely."""
         if self._starts:
             return 0
-        if self._processes.needs_rescan:
-            return IDENTIFY_RETRY_S
         if self._link is None and self._is_idle():
             return max(0.0, self._next_save_s - time.monotonic())
-        pauses = [self._probes.pause_s(), self._stops.wait_s()]
+        pauses = [self._probes.pause_s(), self._stops.wait_s(), self._processes.rescan_s]
         if self._recovery_deadline_s is not None:
             pauses += [max(0.0, self._recovery_deadline_s - time.monotonic()), _SOCKET_CHECK_S]
         return min((each for each in pauses if each is not None), default=None)

@@ -25,6 +25,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from agent.os_level.output_filters import has_unread_input
 from agent.os_level.relay import LINGER_SIGNAL
 from agent.os_level.signalling import shapes, traps
 from agent.os_level.signalling.process_facts import is_alive, pending_signals, program_name, read
@@ -110,8 +111,8 @@ class _OrderedStop:
         # Processes that do not forward the signal: shells without a trap, and wrappers such as
         # `su`. Their children are signalled directly, like orphans.
         self._passive: set[_Key] = set()
-        # When each pipeline filter, such as `tee`, was last seen with a process writing to its
-        # input.
+        # When each pipeline filter, such as `tee`, was last seen with unread input, or with a
+        # process writing to its input.
         self._filters: dict[_Key, float] = {}
         # The processes to poll. When one of them exits, other processes may have to be signalled.
         self._watched: list[Process] = []
@@ -134,7 +135,7 @@ class _OrderedStop:
             self._first = self._begin(table, found, pipes)
         self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]
-        self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
+        self._filters |= {_key(e): now_s for e in members if self._is_filtering(e, pipes)}
         self._follow_candidates(table, pipes, now_s)
         # Repeat until nothing is due. `_signal` may find a shell that does not forward signals,
         # whose children must then be signalled too.
@@ -187,6 +188,11 @@ class _OrderedStop:
             others = (each for each in self._orphans(found.members) if each not in first)
             self._passed_over += [each for each in others if self._is_candidate(table, each, pipes)]
         return first
+
+    def _is_filtering(self, process: Process, pipes: Pipes) -> bool:
+        if pipes.is_filter(process, self._number):
+            return True
+        return _key(process) in self._filters and has_unread_input(process.pid)
 
     def _is_member(self, process: Process) -> bool:
         return self._known.get(process.pid) == process.ticks

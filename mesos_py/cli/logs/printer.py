@@ -14,7 +14,7 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.logs.ranges import end_of, parts_before, range_of_last_lines
 from mesos_py.cli.output import printable
 from mesos_py.errors import MasterUnreachable, MesosPyError, NotFound, Unavailable
-from mesos_py.model.task_output import ALTERED, UNWRITTEN, describe_gap
+from mesos_py.model.task_output import ALTERED, CUT_OFF, UNWRITTEN, describe_gap
 from mesos_py.model.work_names import TaskKey
 from mesos_py.output.copies import Gap
 from mesos_py.output.lines import Prefixed
@@ -132,7 +132,7 @@ class Printer:
         try:
             yield writer
         except MesosPyError as error:
-            is_cut = error.message in (UNWRITTEN, ALTERED)
+            is_cut = error.message in (UNWRITTEN, ALTERED, CUT_OFF)
             if (self.is_strict and not is_cut) or isinstance(error, MasterUnreachable):
                 raise
             self.report(f"incomplete: {log.task.task_id}: {error.message}")

@@ -14,6 +14,7 @@ import pytest
 
 from tests.kit.agent.warden import ROOT, Warden, make, sh
 from tests.kit.descriptors import no_descriptor_leak
+from tests.kit.output_filters import EXPECTED, FILTERED
 from tests.kit.waiting import gone, until
 
 # A process is forked if a user is requested and spawned otherwise. Both must behave the same.
@@ -388,19 +389,30 @@ def test_piped_output_is_in_the_log_and_the_pipes_are_gone_when_the_exit_is_repo
     assert not list((warden.work_dir / "pipes").iterdir())
 
 
-def test_output_filter_may_finish_after_the_main_process_exits(warden):
-    script = (
-        "exec > >(read first; touch reads; sleep 0.05; cat); seq 3; until [ -e reads ]; do :; done"
-    )
-    warden.run("t", "/bin/bash", "-c", script, piped=True)
+@pytest.mark.parametrize("script", FILTERED.values(), ids=FILTERED)
+def test_output_filter_finishes_after_the_main_process_exits(warden, script):
+    _, status = warden.run("t", "/bin/bash", "-c", script, piped=True)
 
-    assert warden.output("t") == "2\n3\n"
+    assert (status, warden.output("t")) == (0, EXPECTED)
+    assert (warden.sandbox("t") / "stderr").read_text() == ""
 
 
-def test_output_filter_that_never_finishes_is_killed(warden):
-    script = "exec > >(touch reads; exec sleep 600); until [ -e reads ]; do :; done"
+def test_output_filter_that_was_only_just_forked_finishes(warden):
+    for name in map(str, range(40)):
+        warden.start(name, "/bin/bash", "-c", "exec > >(cat); echo a", piped=True)
+    for name in map(str, range(40)):
+        warden.receive("ended", name)
+        assert warden.output(name) == "a\n"
 
-    assert warden.run("t", "/bin/bash", "-c", script, piped=True)[1] == 0
+
+def test_sigkill_ends_the_wait_for_an_output_filter(warden):
+    warden.start("t", "/bin/bash", "-c", "exec > >(exec sleep 600); echo a", piped=True)
+    pid = warden.receive("started", "t")
+    until(lambda: not Path(f"/proc/{pid}").exists())
+    warden.send(["signal", "t", signal.SIGKILL])
+
+    assert warden.receive("ended", "t") == 0
+    assert (warden.sandbox("t") / "stderr").read_text() == ""
 
 
 def test_piped_command_that_cannot_start_leaves_no_pipes(warden):

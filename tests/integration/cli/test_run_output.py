@@ -7,7 +7,8 @@ import sys
 import psutil
 import pytest
 
-from agent.os_level.log_pipes import MAX_UNWRITTEN_BYTES
+from agent.os_level.log_pipes import MAX_UNWRITTEN_BYTES, mark_cut_off
+from mesos_py.model.task_output import CUT_OFF
 from tests.kit.chaos.daemons import Disk
 from tests.kit.cluster import Cluster, Daemon
 from tests.kit.local import LIMIT_S, MESOS_PY, environment
@@ -132,6 +133,29 @@ def test_task_that_fills_the_disk_itself_ends(cluster, disk):
     command = "cat /dev/zero > big; seq 20000; exit 3"
 
     assert cluster.cli("run", "--mem", "1GB", command).code == 3
+
+
+def test_run_logs_and_cp_fail_if_an_output_filter_was_cut_off(cluster, tmp_path):
+    agent = cluster.start_agent()
+    with started(cluster, "--name", "cut", "true") as process:
+        [pipe] = agent.work_dir.glob("pipes/*.stdout")
+        mark_cut_off(str(agent.work_dir), pipe.stem)
+        go(cluster)
+
+        assert CUT_OFF in process.communicate(timeout=LIMIT_S)[1].decode()
+        assert process.returncode == 5
+    for command in (["logs", "cut"], ["cp", "cut:stdout", str(tmp_path / "copy")]):
+        ended = cluster.cli(*command)
+        assert (ended.code, CUT_OFF in ended.err) == (5, True), ended
+
+
+def test_daemon_that_inherits_the_input_of_a_run_is_no_output_filter(cluster):
+    cluster.start_agent()
+
+    ended = cluster.cli("run", "-i", "exec 3<&0; sleep 600 <&3 &", input=b"unread")
+
+    assert ended.code == 0
+    assert "killed" not in ended.err
 
 
 def test_task_waits_once_it_has_filled_the_buffer_for_unwritten_output(cluster):

@@ -117,7 +117,7 @@ def test_container_exit_report_is_deferred_while_a_child_process_has_no_known_co
     ended(first)
     ended(stranger)
     assert mine.reap() == []
-    assert mine.needs_rescan
+    assert mine.rescan_s == processes.IDENTIFY_RETRY_S
     assert [gone.container_id for gone in mine.reap()] == ["c-1"]
     first.returncode = 0  # reaped outside Popen
 

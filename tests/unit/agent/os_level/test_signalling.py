@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -173,6 +174,19 @@ def test_trap_that_translates_the_signal_alone_decides_what_the_program_gets(tas
 @pytest.mark.parametrize("script", ["./program | tee copy", "exec > >(tee copy); ./program; exit"])
 def test_tee_outlives_the_program_and_gets_its_last_lines(task, script):
     task.start("bash", "-c", script)
+
+    assert task.stop() == task.log("copy") == stopped()
+
+
+def test_slow_filter_is_not_signalled_while_it_has_unread_input(task):
+    task.start(
+        "bash", "-c", "exec > >(until [ -e go ]; do sleep 0.2; done; cat > copy); exec ./program"
+    )
+    task.stops.begin(task.target, Order(signal.SIGTERM))
+    until(lambda: task.stops.advance() or task.log() == stopped())
+    flushed_s = time.monotonic() + 2 * ordered_stops._FLUSH_S
+    until(lambda: task.stops.advance() or time.monotonic() > flushed_s)
+    (task.directory / "go").touch()
 
     assert task.stop() == task.log("copy") == stopped()
 

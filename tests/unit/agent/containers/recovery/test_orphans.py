@@ -20,7 +20,7 @@ WITHIN_S = 60
 class Scene:
     def __init__(self) -> None:
         self.ended: dict[str, Exit] = {}
-        self.strays = Orphans(self.ended.__setitem__, lambda: None)
+        self.strays = Orphans("/nonexistent", self.ended.__setitem__, lambda: None)
         self.started: list[subprocess.Popen[bytes]] = []
 
     def start(self, mark: str = "") -> int:
