@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from agent.os_level import log_pipes
-from agent.os_level.processes import ChooseVictims, read_file, stat_fields
+from agent.os_level.processes import ChooseVictims, descriptor_of, read_about, stat_fields
 from agent.os_level.sandbox import closing
 from agent.os_level.stdin_socket import TASK_STDIN
 
@@ -70,19 +70,19 @@ class OutputFilters:
             if pid not in self._filters and self._writes_to_log(pid) and _reads_a_pipe(pid)
         ]:
             self._filters.update(found)
-            self._routes.update(filter(None, (_target(pid, 0) for pid in found)))
+            self._routes.update(filter(None, (descriptor_of(pid, 0) for pid in found)))
 
     def _writes_to_log(self, pid: int) -> bool:
-        targets = (_target(pid, fd) for fd in (1, 2))
+        targets = (descriptor_of(pid, fd) for fd in (1, 2))
         return any(each in self._routes or each.endswith(self._logs) for each in targets)
 
     def _report(self, pid: int) -> None:
         # An idle process is probably no filter. It may have been started with a here-document.
-        if has_unread_input(pid) or _is_busy(pid) or b"pipe_write" in _read(pid, "wchan"):
+        if has_unread_input(pid) or _is_busy(pid) or b"pipe_write" in read_about(pid, "wchan"):
             log_pipes.mark_cut_off(self._work_dir, self._container_id)
         if not self._has_reported:
             self._has_reported = True
-            name = ascii(_read(pid, "comm").strip())[2:-1]
+            name = ascii(read_about(pid, "comm").strip())[2:-1]
             notice = (
                 f"mesos-py: killed {name}, which read from a pipe and was still running"
                 f" {LIMIT_S:g} s after the command had exited\n"
@@ -126,17 +126,3 @@ def _is_busy(pid: int) -> bool:
         return False
     states = (stat_fields(f"{pid}/task/{thread}") for thread in threads)
     return any(fields and fields[0] in _BUSY_STATES for fields in states)
-
-
-def _target(pid: int, fd: int) -> str:
-    try:
-        return os.readlink(f"/proc/{pid}/fd/{fd}")  # noqa: PTH115
-    except OSError:
-        return ""
-
-
-def _read(pid: int, name: str) -> bytes:
-    try:
-        return read_file(f"/proc/{pid}/{name}")
-    except OSError:
-        return b""

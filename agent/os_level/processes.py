@@ -436,11 +436,24 @@ def start_ticks(pid: int | str) -> int:
 
 def stat_fields(pid: int | str) -> list[bytes]:
     """Return the fields of /proc/PID/stat after `comm`, or [] if the process is gone."""
+    # `comm` can itself contain parentheses.
+    return read_about(pid, "stat").rpartition(b")")[2].split()
+
+
+def descriptor_of(pid: int, fd: int) -> str:
+    """Return what a process's descriptor refers to, or "" if that cannot be read."""
     try:
-        # `comm` can itself contain parentheses.
-        return read_file(f"/proc/{pid}/stat").rpartition(b")")[2].split()
+        return os.readlink(f"/proc/{pid}/fd/{fd}")  # noqa: PTH115
     except OSError:
-        return []
+        return ""
+
+
+def read_about(pid: int | str, name: str) -> bytes:
+    """Return the content of /proc/PID/NAME, or b"" if it cannot be read."""
+    try:
+        return read_file(f"/proc/{pid}/{name}")
+    except OSError:
+        return b""
 
 
 def read_file(path: str) -> bytes:

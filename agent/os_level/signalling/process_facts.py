@@ -6,7 +6,7 @@ import os
 import sys
 from typing import Final
 
-from agent.os_level.processes import read_file, start_ticks, stat_fields
+from agent.os_level.processes import descriptor_of, read_about, start_ticks, stat_fields
 from agent.os_level.stopping import Process, send
 
 _PF_FORKNOEXEC: Final = 0x40
@@ -99,18 +99,12 @@ def program_name(process: Process) -> bytes:
 
 def descriptor(process: Process, fd: int) -> str:
     """Return what a file descriptor refers to, such as "/dev/null" or "pipe:[123]"."""
-    try:
-        return os.readlink(f"/proc/{process.pid}/fd/{fd}")  # noqa: PTH115
-    except OSError:
-        return ""
+    return descriptor_of(process.pid, fd)
 
 
 def read(process: Process, name: str) -> bytes:
     """Return the content of one of the process's files in /proc."""
-    try:
-        return read_file(f"/proc/{process.pid}/{name}")
-    except OSError:
-        return b""
+    return read_about(process.pid, name)
 
 
 def _is_in_mask(process: Process, field: bytes, number: int) -> bool:
