@@ -1,47 +1,50 @@
-"""Decide which leftover processes of a task may finish passing on its output.
+"""Decide when to kill the processes that the command of a run or job has left behind.
 
 A shell does not wait for the filter in `exec > >(tee log)`, so the filter can still hold output
-when the task's command exits. A *filter* is a process that reads from a pipe, and writes to the
-task's log or to another filter. Filters are spared for a while. All other leftovers are killed,
-which also closes their ends of the filters' pipes.
+when the command exits. A *filter* is a leftover whose stdin is a pipe or a socket. Filters are
+spared for a while. All other leftovers are killed, which closes their ends of the filters' pipes.
 
 The warden imports this module, so its imports must stay small.
 """
 
 from __future__ import annotations
 
-import contextlib
 import os
-import select
 import stat
 import time
 from collections.abc import Callable, Collection
+from functools import cached_property
 from typing import Final
 
 from agent.os_level import log_pipes
-from agent.os_level.processes import ChooseVictims, descriptor_of, read_about, stat_fields
-from agent.os_level.sandbox import closing
+from agent.os_level.processes import (
+    ChooseVictims,
+    descriptor_of,
+    marked_container,
+    read_about,
+    start_ticks,
+)
 from agent.os_level.stdin_socket import TASK_STDIN
+from agent.os_level.stopping import Process, children_of, is_busy
 
-# How long filters may run after the command has exited.
+# How long a filter may run after its input has ended.
 LIMIT_S: Final = 30.0
-# How long a busy process is observed before it is judged. A filter that the shell has only just
-# forked has no pipe as its stdin yet.
-_SETTLE_S: Final = 1.0
-_BUSY_STATES: Final = (b"R", b"D")
+# Any other leftover is killed when it has been idle for _IDLE_S, or else after _BUSY_S. It may be a
+# filter that was only just forked, that has already replaced its stdin, or that reads another file.
+_IDLE_S: Final = 0.1
+_BUSY_S: Final = 2.0
 
 
 class OutputFilters:
     """The filters of one task. Create this object when the task's command has exited."""
 
-    def __init__(self, work_dir: str, container_id: str, relayed: Collection[str] = ()) -> None:
-        """`relayed` names other pipes whose data reaches the logs, as /proc shows them."""
+    def __init__(self, work_dir: str, container_id: str) -> None:
         self._work_dir, self._container_id = work_dir, container_id
-        self._logs = tuple(f"/{each}" for each in log_pipes.paths_of(container_id))
-        # The pipes that lead to a log. Each filter adds its input.
-        self._routes = set(relayed)
-        self._filters: set[int] = set()
         self._began_s = time.monotonic()
+        # When each filter last had another filter writing to it, counted from the command's exit.
+        self._fed_s: dict[int, float] = {}
+        # When each other leftover was last seen busy, counted likewise.
+        self._busy_s: dict[int, float] = {}
         self._has_reported = False
 
     def choose_victims(self, leftovers: Collection[int]) -> list[int]:
@@ -49,45 +52,57 @@ class OutputFilters:
 
         `leftovers` are the task's orphans. Their descendants become orphans in turn.
         """
+        if not self._is_piped:
+            return list(leftovers)
         waited_s = time.monotonic() - self._began_s
-        # Read the states first. A process that is asleep now has already set up its descriptors.
-        busy = [pid for pid in leftovers if waited_s < _SETTLE_S and _is_busy(pid)]
-        self._find_filters(leftovers)
-        others = [pid for pid in leftovers if pid not in self._filters]
-        if waited_s < LIMIT_S:
-            is_unsure = any(pid in others and self._writes_to_log(pid) for pid in busy)
-            return [] if is_unsure else others
-        for pid in self._filters:
-            self._report(pid)
-        return list(leftovers)
+        # A filter stays one, because it may close its input long before it has finished.
+        others = [pid for pid in leftovers if pid not in self._fed_s]
+        # Look for activity first. A process that is asleep now has already set up its stdin.
+        self._busy_s |= {
+            pid: waited_s for pid in others if pid not in self._busy_s or _has_busy_member(pid)
+        }
+        filters = [pid for pid in leftovers if pid in self._fed_s or self._is_filter(pid)]
+        outputs = {descriptor_of(pid, fd) for pid in filters for fd in (1, 2)} - {""}
+        self._fed_s = {
+            pid: waited_s if descriptor_of(pid, 0) in outputs else self._fed_s.get(pid, 0.0)
+            for pid in filters
+        }
+        victims = [pid for pid in leftovers if waited_s >= self._deadline_s(pid)]
+        if not self._has_reported and (overdue := self._fed_s.keys() & victims):
+            self._report(min(overdue))
+        return victims
 
-    def _find_filters(self, leftovers: Collection[int]) -> None:
-        # A known filter stays one, because it may close its input long before it has finished.
-        self._filters.intersection_update(leftovers)
-        while found := [
-            pid
-            for pid in leftovers
-            if pid not in self._filters and self._writes_to_log(pid) and _reads_a_pipe(pid)
-        ]:
-            self._filters.update(found)
-            self._routes.update(filter(None, (descriptor_of(pid, 0) for pid in found)))
+    @cached_property
+    def _is_piped(self) -> bool:
+        path = log_pipes.paths_of(self._container_id)[0]
+        return os.access(f"{self._work_dir}/{path}", os.F_OK)
 
-    def _writes_to_log(self, pid: int) -> bool:
-        targets = (descriptor_of(pid, fd) for fd in (1, 2))
-        return any(each in self._routes or each.endswith(self._logs) for each in targets)
+    def _deadline_s(self, pid: int) -> float:
+        if pid in self._fed_s:
+            # The second bound ends filters that feed each other.
+            return min(self._fed_s[pid] + LIMIT_S, 2 * LIMIT_S)
+        return min(self._busy_s[pid] + _IDLE_S, _BUSY_S)
+
+    def _is_filter(self, pid: int) -> bool:
+        try:
+            mode = os.stat(f"/proc/{pid}/fd/0").st_mode  # noqa: PTH116
+        except OSError:
+            return False
+        # Node.js connects its children with sockets instead of pipes.
+        if not (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)) or mode & TASK_STDIN:
+            return False
+        # What `exec` or SSH has started, such as an editor's server, is no part of the command.
+        return not marked_container(pid).startswith(f"{self._container_id}..")
 
     def _report(self, pid: int) -> None:
-        # An idle process is probably no filter. It may have been started with a here-document.
-        if has_unread_input(pid) or _is_busy(pid) or b"pipe_write" in read_about(pid, "wchan"):
-            log_pipes.mark_cut_off(self._work_dir, self._container_id)
-        if not self._has_reported:
-            self._has_reported = True
-            name = ascii(read_about(pid, "comm").strip())[2:-1]
-            notice = (
-                f"mesos-py: killed {name}, which read from a pipe and was still running"
-                f" {LIMIT_S:g} s after the command had exited\n"
-            )
-            log_pipes.add_notice(self._work_dir, self._container_id, notice)
+        self._has_reported = True
+        name = ascii(read_about(pid, "comm").strip())[2:-1]
+        notice = (
+            f"mesos-py: killed {name}, which still had a pipe as its input {LIMIT_S:g} s after the"
+            " command had exited; wait for it, or start it with </dev/null if it is no filter\n"
+        )
+        log_pipes.mark_cut_off(self._work_dir, self._container_id)
+        log_pipes.add_notice(self._work_dir, self._container_id, notice)
 
 
 def sparing_filters(work_dir: str) -> Callable[[str], ChooseVictims]:
@@ -95,34 +110,11 @@ def sparing_filters(work_dir: str) -> Callable[[str], ChooseVictims]:
     return lambda container_id: OutputFilters(work_dir, container_id).choose_victims
 
 
-def has_unread_input(pid: int) -> bool:
-    """Return whether the stdin of a process is a pipe with data in it."""
-    # Check the type through O_PATH first, because opening a device could have side effects.
-    with (
-        contextlib.suppress(OSError),
-        closing(os.open(f"/proc/{pid}/fd/0", os.O_PATH | os.O_CLOEXEC)) as handle,
-    ):
-        if stat.S_ISFIFO(os.fstat(handle).st_mode):
-            flags = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
-            with closing(os.open(f"/proc/self/fd/{handle}", flags)) as pipe:
-                poll = select.poll()
-                poll.register(pipe, select.POLLIN)
-                return any(events & select.POLLIN for _, events in poll.poll(0))
+def _has_busy_member(pid: int) -> bool:
+    """Return whether a process or a descendant computes, or waits to write to a full pipe."""
+    family = [Process(pid, parent=0, session=0, ticks=start_ticks(pid))]
+    for each in family:
+        if is_busy(each) or b"pipe_write" in read_about(each.pid, "wchan"):
+            return True
+        family.extend(children_of([each]))
     return False
-
-
-def _reads_a_pipe(pid: int) -> bool:
-    try:
-        mode = os.stat(f"/proc/{pid}/fd/0").st_mode  # noqa: PTH116
-    except OSError:
-        return False
-    return stat.S_ISFIFO(mode) and not mode & TASK_STDIN
-
-
-def _is_busy(pid: int) -> bool:
-    try:
-        threads = os.listdir(f"/proc/{pid}/task")  # noqa: PTH208
-    except OSError:
-        return False
-    states = (stat_fields(f"{pid}/task/{thread}") for thread in threads)
-    return any(fields and fields[0] in _BUSY_STATES for fields in states)

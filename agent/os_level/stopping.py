@@ -164,6 +164,12 @@ def is_stopped(process: Process) -> bool:
     return all(not fields or fields[0] in _IDLE_STATES for fields in states)
 
 
+def is_busy(process: Process) -> bool:
+    """Return whether a thread of a process is runnable or waits for a disk."""
+    states = (stat_fields(f"{process.pid}/task/{thread}") for thread in _threads(process))
+    return any(fields and fields[0] in (b"R", b"D") for fields in states)
+
+
 def _threads(process: Process) -> list[str]:
     try:
         return os.listdir(f"/proc/{process.pid}/task") if _exists(process) else []  # noqa: PTH208

@@ -18,10 +18,7 @@ PIPED_LABEL: Final = "mesos_py.output_piped"
 ALTERED: Final = (
     "the task wrote to this log file itself or deleted it, so output is lost or repeated"
 )
-CUT_OFF: Final = (
-    "a background filter of the task's output was killed before it had finished; "
-    "make the command wait for it, as in `COMMAND | FILTER`"
-)
+CUT_OFF: Final = "a background process that read from a pipe was killed, so output may be missing"
 UNWRITTEN: Final = "the agent's disk is full; the rest of the output waits in memory for free space"
 
 

@@ -10,7 +10,7 @@ import time
 
 from agent.os_level.output_filters import OutputFilters
 from agent.os_level.processes import SPARED_RETRY_S, start_ticks
-from agent.os_level.signalling.process_facts import descriptor, is_alive
+from agent.os_level.signalling.process_facts import is_alive
 from agent.os_level.stdin_socket import TASK_STDIN
 from agent.os_level.stopping import Process, children_of, send
 
@@ -19,9 +19,7 @@ def wait_for_filters(init_pid: int, work_dir: str, container_id: str) -> None:
     """Kill the init's children, and give those that filter the output time to finish."""
     init = Process(init_pid, parent=0, session=0, ticks=start_ticks(init_pid))
     _mark_stdin(init_pid)
-    # The init's stdout and stderr are pipes that runc copies to the task's log pipes.
-    relayed = {descriptor(init, fd) for fd in (1, 2)} - {""}
-    filters = OutputFilters(work_dir, container_id, relayed)
+    filters = OutputFilters(work_dir, container_id)
     known: list[Process] = []
     while True:
         children = children_of([init])

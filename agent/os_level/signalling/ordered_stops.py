@@ -25,7 +25,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from agent.os_level.output_filters import has_unread_input
+from agent.os_level import output_filters
 from agent.os_level.relay import LINGER_SIGNAL
 from agent.os_level.signalling import shapes, traps
 from agent.os_level.signalling.process_facts import is_alive, pending_signals, program_name, read
@@ -45,9 +45,8 @@ _MIN_POLL_S: Final = 0.005
 _MAX_POLL_S: Final = 0.1
 # The interval for rescanning /proc even if no watched process has exited.
 _RESCAN_S: Final = 1.0
-# How long a pipeline filter, such as `tee`, may flush its output after its input has closed. A
-# launcher has as long to exit after its command.
-_FLUSH_S: Final = 1.0
+# How long a launcher may take to exit after its command.
+_LAUNCHER_EXIT_S: Final = 1.0
 # The first signal is delayed while a shell is busy, because the shell may be starting a command.
 # This is the maximum delay, since a CPU-bound shell never becomes idle.
 _SETTLE_S: Final = 0.25
@@ -111,8 +110,8 @@ class _OrderedStop:
         # Processes that do not forward the signal: shells without a trap, and wrappers such as
         # `su`. Their children are signalled directly, like orphans.
         self._passive: set[_Key] = set()
-        # When each pipeline filter, such as `tee`, was last seen with unread input, or with a
-        # process writing to its input.
+        # When each pipeline filter, such as `tee`, was last seen with a process writing to its
+        # input.
         self._filters: dict[_Key, float] = {}
         # The processes to poll. When one of them exits, other processes may have to be signalled.
         self._watched: list[Process] = []
@@ -135,7 +134,7 @@ class _OrderedStop:
             self._first = self._begin(table, found, pipes)
         self._members, self._known = members, dict(map(_key, members))
         self._first = [each for each in self._first if self._is_member(each)]
-        self._filters |= {_key(e): now_s for e in members if self._is_filtering(e, pipes)}
+        self._filters |= {_key(e): now_s for e in members if pipes.is_filter(e, self._number)}
         self._follow_candidates(table, pipes, now_s)
         # Repeat until nothing is due. `_signal` may find a shell that does not forward signals,
         # whose children must then be signalled too.
@@ -189,11 +188,6 @@ class _OrderedStop:
             self._passed_over += [each for each in others if self._is_candidate(table, each, pipes)]
         return first
 
-    def _is_filtering(self, process: Process, pipes: Pipes) -> bool:
-        if pipes.is_filter(process, self._number):
-            return True
-        return _key(process) in self._filters and has_unread_input(process.pid)
-
     def _is_member(self, process: Process) -> bool:
         return self._known.get(process.pid) == process.ticks
 
@@ -203,7 +197,8 @@ class _OrderedStop:
 
     def _is_due(self, orphan: Process, now_s: float) -> bool:
         key = _key(orphan)
-        if key in self._signalled or now_s < self._filters.get(key, -_FLUSH_S) + _FLUSH_S:
+        is_flushing = now_s < self._filters.get(key, -math.inf) + output_filters.LIMIT_S
+        if key in self._signalled or is_flushing:
             return False
         return key in self._heirs or not self._first
 
@@ -296,7 +291,7 @@ class _OrderedStop:
         wrappers, self._wrappers = self._wrappers, []
         for each, busy_s in wrappers:
             busy_s = now_s if any(map(self._is_member, each.commands)) else busy_s
-            if now_s < busy_s + _FLUSH_S:
+            if now_s < busy_s + _LAUNCHER_EXIT_S:
                 self._wrappers.append((each, busy_s))
             else:
                 self._deliver(each.process)

@@ -46,5 +46,5 @@ def test_filter_that_never_reads_its_input_makes_the_run_fail(run):
     ended = run("exec > >(exec sleep 600); echo lost")
 
     assert ended.code == 5
-    assert "killed sleep, which read from a pipe" in ended.err
+    assert "killed sleep, which still had a pipe as its input" in ended.err
     assert CUT_OFF in ended.err

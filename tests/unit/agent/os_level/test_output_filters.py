@@ -2,7 +2,9 @@
 
 import contextlib
 import os
+import socket
 import subprocess
+from types import SimpleNamespace
 
 import psutil
 import pytest
@@ -12,11 +14,10 @@ from agent.os_level.output_filters import OutputFilters
 from agent.sandboxes.logfile import expected_length
 from tests.kit.waiting import until
 
-NOTICE = "mesos-py: killed {}, which read from a pipe and was still running 0 s after the command"
-
 
 class Task:
-    def __init__(self, directory, stack):
+    def __init__(self, directory, stack, clock):
+        self._clock = clock
         self.directory, self._stack = directory, stack
         self._pipes = log_pipes.LogPipes(str(directory), lambda _: None)
         stack.callback(self._pipes.close)
@@ -34,6 +35,11 @@ class Task:
         until(lambda: is_busy or psutil.Process(process.pid).status() == "sleeping")
         return process
 
+    def victims_at(self, now_s, *leftovers):
+        self._clock.monotonic = lambda: now_s
+        chosen = self.filters.choose_victims([each.pid for each in leftovers])
+        return [each for each in leftovers if each.pid in chosen]
+
     def end(self):
         """Return the task's stderr, and whether its stdout is marked as incomplete."""
         self._pipes.finish("c1")
@@ -42,48 +48,60 @@ class Task:
 
 
 @pytest.fixture
-def task(tmp_path):
+def task(tmp_path, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(output_filters, "time", clock)
     with contextlib.ExitStack() as stack:
-        yield Task(tmp_path, stack)
+        yield Task(tmp_path, stack, clock)
 
 
-def test_only_processes_between_a_pipe_and_the_log_are_spared(task):
+def test_only_processes_that_read_a_pipe_or_a_socket_are_spared(task):
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        filters = [task.start("cat"), task.start("cat", stdin=theirs, stdout=subprocess.DEVNULL)]
+        daemon = task.start("sleep", "600", stdin=subprocess.DEVNULL)
+        of_exec = task.start("cat", env={"MESOS_CONTAINER_ID": "c1..editor"})
+
+        assert task.victims_at(0, *filters, daemon, of_exec) == []
+        assert task.victims_at(0.1, *filters, daemon, of_exec) == [daemon, of_exec]
+        assert task.victims_at(29, *filters) == []
+    assert task.end() == ("", False)
+
+
+def test_filter_of_a_task_without_pipes_is_killed_at_once(task):
+    process = task.start("cat")
+
+    assert OutputFilters(str(task.directory), "c2").choose_victims([process.pid]) == [process.pid]
+
+
+@pytest.mark.parametrize("argv", [["sh", "-c", "while :; do :; done"], ["yes"]])
+def test_process_that_computes_or_waits_to_write_gets_two_seconds(task, argv):
+    busy = task.start(*argv, stdin=subprocess.DEVNULL, is_busy=argv != ["yes"])
+
+    assert [task.victims_at(now_s, busy) for now_s in (0, 1.9, 2)] == [[], [], [busy]]
+
+
+def test_filter_is_killed_at_the_limit_and_reported_once(task):
+    process = task.start("sleep", "600")
+
+    assert task.victims_at(30, process) == task.victims_at(31, process) == [process]
+    notice, is_cut = task.end()
+    assert notice.startswith("mesos-py: killed sleep, which still had a pipe as its input 30 s")
+    assert (notice.count("\n"), is_cut) == (1, True)
+
+
+def test_filter_gets_its_time_after_the_one_that_keeps_its_input_open(task):
     last = task.start("cat")
-    first = task.start("cat", stdout=last.stdin)
-    daemon = task.start("sleep", "600", stdin=subprocess.DEVNULL, stdout=first.stdin)
-    unrelated = task.start("cat", stdout=subprocess.DEVNULL)
+    first = task.start("sleep", "600", stdout=last.stdin)
 
-    victims = task.filters.choose_victims([first.pid, daemon.pid, unrelated.pid, last.pid])
-
-    assert victims == [daemon.pid, unrelated.pid]
+    assert task.victims_at(30, first, last) == [first]
+    assert [task.victims_at(now_s, last) for now_s in (59, 60)] == [[], [last]]
 
 
-def test_busy_process_is_observed_before_it_is_judged(task, monkeypatch):
-    busy = task.start("sh", "-c", "while :; do :; done", stdin=subprocess.DEVNULL, is_busy=True)
-    monkeypatch.setattr(output_filters, "_SETTLE_S", 1000)
-    assert task.filters.choose_victims([busy.pid]) == []
+def test_filter_that_feeds_itself_is_killed_after_twice_the_limit(task):
+    reading, writing = os.pipe()
+    process = task.start("cat", stdin=reading, stdout=writing)
+    os.close(reading)
+    os.close(writing)
 
-    monkeypatch.setattr(output_filters, "_SETTLE_S", 0)
-    assert task.filters.choose_victims([busy.pid]) == [busy.pid]
-
-
-@pytest.mark.parametrize(
-    ("argv", "unread", "is_cut"),
-    [
-        pytest.param(["sleep", "600"], b"", False, id="idle"),
-        pytest.param(["sleep", "600"], b"line\n", True, id="unread-input"),
-        pytest.param(["yes"], b"", True, id="blocked-on-its-output"),
-        pytest.param(["sh", "-c", "while :; do :; done"], b"", True, id="computing"),
-    ],
-)
-def test_filter_is_killed_at_the_limit_and_cuts_off_the_log_unless_it_is_idle(
-    task, monkeypatch, argv, unread, is_cut
-):
-    process = task.start(*argv, stdout=task.ends[0], is_busy=argv[0] == "sh")
-    process.stdin.write(unread)
-    monkeypatch.setattr(output_filters, "LIMIT_S", 0)
-
-    for _ in range(2):
-        assert task.filters.choose_victims([process.pid]) == [process.pid]
-
-    assert task.end() == (f"{NOTICE.format(argv[0])} had exited\n", is_cut)
+    assert [task.victims_at(now_s, process) for now_s in (59, 60)] == [[], [process]]

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.os_level import output_filters
 from agent.os_level.processes import start_ticks
 from agent.os_level.signalling import ordered_stops
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
@@ -178,13 +179,14 @@ def test_tee_outlives_the_program_and_gets_its_last_lines(task, script):
     assert task.stop() == task.log("copy") == stopped()
 
 
-def test_slow_filter_is_not_signalled_while_it_has_unread_input(task):
+def test_slow_filter_is_not_signalled_when_its_input_ends(task, monkeypatch):
+    monkeypatch.setattr(output_filters, "LIMIT_S", 1000)
     task.start(
         "bash", "-c", "exec > >(until [ -e go ]; do sleep 0.2; done; cat > copy); exec ./program"
     )
     task.stops.begin(task.target, Order(signal.SIGTERM))
     until(lambda: task.stops.advance() or task.log() == stopped())
-    flushed_s = time.monotonic() + 2 * ordered_stops._FLUSH_S
+    flushed_s = time.monotonic() + 2 * ordered_stops._RESCAN_S
     until(lambda: task.stops.advance() or time.monotonic() > flushed_s)
     (task.directory / "go").touch()
 
