@@ -328,10 +328,10 @@ class FileService(AgentFilesServicer):
             where = location.sandbox if location is not None else self._default_sandbox(key)
             root, kept = "/".join((self._work_dir, *where)), self._kept(container_id)
             # Outputs that move on are deleted, or rewritten through the next attempt's hard links.
-            # Once they have, only a path without any of them is safe to copy.
+            # Once they have, only a path that cannot have held any of them is safe to copy.
             needs_results, needs_outputs = path not in FILES, True
             if needs_results and not wants_outputs and kept is not None and kept.is_superseded:
-                needs_outputs = archiver.tree(root, kept).has_outputs_at(parts)
+                needs_outputs = archiver.tree(root, kept).may_have_outputs_at(parts)
             if needs_results:
                 self._require_results(key, container_id, wants_outputs=needs_outputs)
             if not wants_outputs:

@@ -155,14 +155,17 @@ class Tree:
                 if not entry.is_entered:
                     yield entry
 
-    def has_outputs_at(self, parts: list[str]) -> bool:
-        """Return whether a path is declared as an output, or is a folder that has one."""
-        patterns = list(self.patterns())
-        if parts and _selects(patterns, "/".join(parts)):
-            return True
-        with contextlib.closing(self.walk(patterns, only_declared=True)) as entries:
-            below = (each for each in entries if each.parts[: len(parts)] == parts)
-            return any(each.declared and each.role is not Role.LOG for each in below)
+    def may_have_outputs_at(self, parts: list[str]) -> bool:
+        """Return whether a path is declared as an output, or is a folder in which one could be.
+
+        The patterns decide, because outputs that have moved on are no longer there to be found.
+        """
+        selection = reduce(Selection.below, parts, Selection(self.patterns()))
+        try:
+            with self._open_folder(parts):
+                return selection.includes(is_folder=True)
+        except OSError:
+            return selection.includes(is_folder=False)
 
     def _is_selected(self, entry: Entry, kind: str) -> bool:
         if entry.role is Role.LOG:
@@ -224,6 +227,8 @@ class Tree:
             is_dropped = self._kept.is_superseded and each.declared and each.role is not Role.LOG
             if is_dropped and each.is_entered:
                 folders.append(each.parts)
+            elif is_dropped and stat.S_ISLNK(each.found.st_mode):
+                continue  # A link tells which other paths were outputs.
             elif is_dropped:
                 remove(each.parent, each.parts[-1])
             elif each.role in (Role.RESULT, Role.LOG):

@@ -210,7 +210,7 @@ def test_outputs_that_have_moved_cannot_be_copied_even_if_a_crash_has_left_some(
     first, _ = hosts.cli("cp", "1:out/tasks", "-").split()
     (left,) = hosts.disks["a"].path.glob(f"agents/*-S*/*/*/*/{first}/runs/*-*/out")
     until(lambda: not (left / "tasks").exists())
-    hosts.cli("cp", f"{first}:out", "other-results")
+    hosts.cli("cp", f"{first}:out/.note", "other-result")
 
     (left / "tasks").write_text("written by a later attempt")
 
@@ -218,6 +218,26 @@ def test_outputs_that_have_moved_cannot_be_copied_even_if_a_crash_has_left_some(
         ended = hosts.run("cp", f"{first}:{path}", "mixed")
         assert ended.code == 1
         assert "have passed to a later attempt" in ended.err
+
+
+def test_folder_whose_outputs_have_moved_is_not_copied_without_them(hosts):
+    hosts.start("a")
+    command = (
+        "echo $MESOS_TASK_ID >> tasks; mkdir -p res/ck w/a runs/9 other; ln -sfn runs/9 latest; "
+        "touch res/ck/1 res/notes w/a/score w/a/notes runs/9/m runs/9/log other/file; exit 1"
+    )
+    outputs = [f"--output={each}" for each in ("tasks", "res/ck", "w/*/score", "latest/m")]
+    hosts.run("run", *outputs, "--retry", "1", "--retry-delay", "0.1s", command)
+    first, _ = hosts.cli("cp", "1:tasks", "-").split()
+    (left,) = hosts.disks["a"].path.glob(f"agents/*-S*/*/*/*/{first}/runs/*-*")
+    until(lambda: not any((left / each).exists() for each in ("res/ck", "w/a/score", "runs/9/m")))
+
+    for path in (".", "res", "w", "w/a", "runs", "runs/9", "runs/9/m"):
+        ended = hosts.run("cp", f"{first}:{path}", "partial")
+        assert (ended.code, "have passed to a later attempt" in ended.err) == (1, True), path
+    for path in ("res/notes", "other"):
+        hosts.cli("cp", f"{first}:{path}", path.replace("/", "-"))
+    assert (hosts.files / "other/file").exists()
 
 
 def test_gang_members_get_the_leaders_newest_checkpoint_and_keep_their_own_files(hosts):
