@@ -356,7 +356,8 @@ class FileService(AgentFilesServicer):
         if kept is not None and kept.is_fetching:
             raise NotFound("task", key[1], "has not started, so it has no files but its logs")
         if wants_outputs and kept is not None and kept.is_superseded:
-            raise NotFound("task", key[1], "its outputs have passed to a later attempt")
+            advice = "copy them from the run's number, or name one of the task's other files"
+            raise NotFound("task", key[1], f"its outputs have passed to a later attempt; {advice}")
 
     async def _follow(
         self,

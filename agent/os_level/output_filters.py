@@ -1,24 +1,25 @@
 """Decide when to kill the processes that the command of a run or job has left behind.
 
 A shell does not wait for the filter in `exec > >(tee log)`, so the filter can still hold output
-when the command exits. A *filter* is a leftover whose stdin is a pipe or a socket. Filters are
-spared for a while. All other leftovers are killed, which closes their ends of the filters' pipes.
+when the command exits. A *filter* is a leftover whose stdin is a pipe or a socket, or that reads a
+named pipe. Filters are spared for a while. All other leftovers are killed, which closes their ends
+of the filters' pipes.
 
 The warden imports this module, so its imports must stay small.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import stat
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import cached_property
 from typing import Final
 
 from agent.os_level import log_pipes
 from agent.os_level.processes import (
-    ChooseVictims,
     descriptor_of,
     marked_container,
     read_about,
@@ -26,11 +27,12 @@ from agent.os_level.processes import (
 )
 from agent.os_level.stdin_socket import TASK_STDIN
 from agent.os_level.stopping import Process, children_of, is_busy
+from mesos_py.base.syscalls import file_mode
 
 # How long a filter may run after its input has ended.
 LIMIT_S: Final = 30.0
 # Any other leftover is killed when it has been idle for _IDLE_S, or else after _BUSY_S. It may be a
-# filter that was only just forked, that has already replaced its stdin, or that reads another file.
+# filter that was only just forked, or that has already replaced its stdin.
 _IDLE_S: Final = 0.1
 _BUSY_S: Final = 2.0
 
@@ -84,30 +86,48 @@ class OutputFilters:
         return min(self._busy_s[pid] + _IDLE_S, _BUSY_S)
 
     def _is_filter(self, pid: int) -> bool:
-        try:
-            mode = os.stat(f"/proc/{pid}/fd/0").st_mode  # noqa: PTH116
-        except OSError:
-            return False
-        # Node.js connects its children with sockets instead of pipes.
-        if not (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)) or mode & TASK_STDIN:
+        if not (_has_piped_stdin(pid) or _reads_a_named_pipe(pid)):
             return False
         # What `exec` or SSH has started, such as an editor's server, is no part of the command.
         return not marked_container(pid).startswith(f"{self._container_id}..")
 
     def _report(self, pid: int) -> None:
         self._has_reported = True
-        name = ascii(read_about(pid, "comm").strip())[2:-1]
-        notice = (
-            f"mesos-py: killed {name}, which still had a pipe as its input {LIMIT_S:g} s after the"
-            " command had exited; wait for it, or start it with </dev/null if it is no filter\n"
-        )
-        log_pipes.mark_cut_off(self._work_dir, self._container_id)
-        log_pipes.add_notice(self._work_dir, self._container_id, notice)
+        when = f"{LIMIT_S:g} s after the command had exited; end it or wait for it in the command"
+        report_killed_filter(self._work_dir, self._container_id, pid, when)
 
 
-def sparing_filters(work_dir: str) -> Callable[[str], ChooseVictims]:
-    """Return the `sparing` argument for a `Processes` that tracks tasks by their container ID."""
-    return lambda container_id: OutputFilters(work_dir, container_id).choose_victims
+def report_killed_filter(
+    work_dir: str, container_id: str, pid: int, when: str = "at the end of the grace period"
+) -> None:
+    """Name a filter that is about to be killed in its task's stderr, and mark the logs as cut."""
+    name = ascii(read_about(pid, "comm").strip())[2:-1]
+    notice = f"mesos-py: killed {name}, which still had a pipe as its input {when}\n"
+    log_pipes.mark_cut_off(work_dir, container_id)
+    log_pipes.add_notice(work_dir, container_id, notice)
+
+
+def _has_piped_stdin(pid: int) -> bool:
+    try:
+        mode = file_mode(f"/proc/{pid}/fd/0")
+    except OSError:
+        return False
+    # Node.js connects its children with sockets instead of pipes.
+    return (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)) and not mode & TASK_STDIN
+
+
+def _reads_a_named_pipe(pid: int) -> bool:
+    # Anonymous pipes do not count here, because many daemons use them internally.
+    with contextlib.suppress(OSError), os.scandir(f"/proc/{pid}/fd") as entries:
+        for each in entries:
+            with contextlib.suppress(OSError):
+                # The permissions of the link tell how the file was opened.
+                if each.stat(follow_symlinks=False).st_mode & stat.S_IWUSR:
+                    continue
+                is_named = descriptor_of(pid, int(each.name)).startswith("/")
+                if is_named and stat.S_ISFIFO(file_mode(each.path)):
+                    return True
+    return False
 
 
 def _has_busy_member(pid: int) -> bool:

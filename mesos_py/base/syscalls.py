@@ -40,6 +40,12 @@ RESOLVE_IN_ROOT: Final = 0x10
 _OPEN_TRIES: Final = 100
 _SYS_BPF: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351}
 _SYS_SETGROUPS: Final = {"x86_64": 116, "aarch64": 159, "riscv64": 159, "ppc64le": 81, "s390x": 206}
+_SYS_STATX: Final = {"x86_64": 332, "aarch64": 291, "riscv64": 291, "ppc64le": 383, "s390x": 379}
+_AT_STATX_DONT_SYNC: Final = 0x4000
+_STATX_TYPE_AND_MODE: Final = 0x3
+_STATX_BYTES: Final = 256
+# The beginning of `struct statx`, up to the mode.
+_STATX_MODE: Final = struct.Struct("28xH")
 _PR_SET_DUMPABLE: Final = 4
 _PIDFD_GET_INFO: Final = 0xC040FF0B
 _PIDFD_INFO_EXIT: Final = 8
@@ -91,6 +97,14 @@ def memfd_create(name: str) -> int:
     # On an unknown architecture, system call -1 fails with ENOSYS.
     number = _SYS_MEMFD_CREATE.get(os.uname().machine, -1)
     return _syscall(number, os.fsencode(name), _MFD_CLOEXEC)
+
+
+def file_mode(path: str) -> int:
+    """Return a file's cached `st_mode`, so that a hung file server cannot block. Raises OSError."""
+    found = ctypes.create_string_buffer(_STATX_BYTES)
+    number = _SYS_STATX.get(os.uname().machine, -1)
+    _syscall(number, _AT_FDCWD, os.fsencode(path), _AT_STATX_DONT_SYNC, _STATX_TYPE_AND_MODE, found)
+    return int(_STATX_MODE.unpack_from(found)[0])
 
 
 def bpf(command: int, attributes: bytes) -> int:
@@ -171,7 +185,7 @@ def restrict_mounts(path: str, attributes: int) -> None:
     _syscall(_SYS_MOUNT_SETATTR, _AT_FDCWD, os.fsencode(path), _AT_RECURSIVE, change, len(change))
 
 
-def _syscall(*arguments: int | bytes) -> int:
+def _syscall(*arguments: int | bytes | ctypes.Array[ctypes.c_char]) -> int:
     # syscall(2) is variadic and reads each argument as a long.
     words = [ctypes.c_long(each) if isinstance(each, int) else each for each in arguments]
     return _checked(_libc.syscall(*words))

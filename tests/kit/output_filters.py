@@ -11,7 +11,7 @@ FILTERED = {
     "named-pipe": "mkfifo pipe; sort -n < pipe & exec > pipe; seq 1000",
     "writes-elsewhere": "exec 3>&1 >file 2>&1; exec > >(sleep 0.5; cat >&3); seq 1000",
     "replaces-its-input": "exec > >(cat > file; exec sort -n < file); seq 1000",
-    "opens-a-named-pipe": "mkfifo pipe; sort -n pipe & seq 1000 > pipe",
+    "opens-a-named-pipe": "mkfifo p; (exec 3<p; sleep 0.5; cat <&3) & seq 1000 > p",
     "daemon-keeps-the-pipe-open": "exec > >(sort -n); sleep 600 & seq 1000",
     "busy-daemon": "exec > >(sort -n); while :; do :; done & seq 1000",
 }

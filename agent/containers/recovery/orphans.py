@@ -15,7 +15,7 @@ from typing import Final
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED
 from agent.core.state.records import Exit
-from agent.os_level.output_filters import sparing_filters
+from agent.os_level.output_filters import OutputFilters
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     Processes,
@@ -40,7 +40,9 @@ class Orphans:
     ) -> None:
         self._ended = ended
         self._flush = flush
-        self._orphans = Processes(shared=True, sparing=sparing_filters(work_dir))
+        self._orphans = Processes(
+            shared=True, sparing=lambda each: OutputFilters(work_dir, each).choose_victims
+        )
         self._detached = pidfd_watcher.PidfdWatcher(self._detached_exited)
         self._retry: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()

@@ -14,7 +14,7 @@ from typing import Final
 
 from agent.containers.supervisor.protocol import NAME_VARIABLE, Program
 from agent.os_level import processes
-from agent.os_level.output_filters import OutputFilters
+from agent.os_level.output_filters import OutputFilters, report_killed_filter
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError
@@ -57,9 +57,8 @@ class Children:
         # Keep the programs in the supervisor's POSIX session, so that the warden can find them if
         # the supervisor is killed.
         self._spawner = Spawner(work_dir, sessions=False)
-        self._processes = processes.Processes(
-            marker=_MARKER, sparing=lambda _: OutputFilters(work_dir, container_id).choose_victims
-        )
+        self._processes = processes.Processes(marker=_MARKER, sparing=self._sparing)
+        self._work_dir, self._container_id = work_dir, container_id
         self._stops = OrderedStops(_report_signals)
         self._running: dict[str, Child] = {}
 
@@ -111,8 +110,15 @@ class Children:
             elif child.stop_signal and not self._processes.leader_alive(name):
                 self._stop_next_daemon(child)
 
+    def _sparing(self, _name: str) -> processes.ChooseVictims:
+        if os.isatty(1):
+            return list
+        return OutputFilters(self._work_dir, self._container_id).choose_victims
+
     def _kill(self, child: Child) -> None:
         child.kill_s = math.inf
+        for each in self._stops.unfinished_filters(child.name)[:1]:
+            report_killed_filter(self._work_dir, self._container_id, each.pid)
         self._processes.signal(child.name, signal.SIGKILL)
         for each in self._stops.survivors(child.name):
             send_quietly(each, signal.SIGKILL)

@@ -28,8 +28,8 @@ from typing import Any, Final, cast
 from agent.containers.warden import protocol
 from agent.containers.warden.probes import Probes
 from agent.os_level.log_pipes import LogPipes
-from agent.os_level.output_filters import sparing_filters
-from agent.os_level.processes import OOM_SCORE, Processes, reset_oom_score
+from agent.os_level.output_filters import OutputFilters, report_killed_filter
+from agent.os_level.processes import OOM_SCORE, ChooseVictims, Processes, reset_oom_score
 from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
@@ -76,7 +76,9 @@ class Warden:
         self._unpacker = protocol.Unpacker()
         self._log_pipes = LogPipes(work_dir, self._on_stall)
         self._spawner = Spawner(work_dir, log_pipes=self._log_pipes)
-        self._processes = Processes(sparing=sparing_filters(work_dir))
+        self._processes = Processes(sparing=self._sparing)
+        # The running containers that have a terminal.
+        self._on_terminals: set[str] = set()
         # Queued starts. A signal cancels one by removing its id from `_waiting`.
         self._starts: deque[StartRequest] = deque()
         self._waiting: set[str] = set()
@@ -339,6 +341,9 @@ class Warden:
         else:
             # Nothing escalates to SIGKILL for nested containers, so their orphans get no grace.
             spare = container_id not in self._probes
+            if number == signal.SIGKILL and container_id not in self._on_terminals:
+                for each in self._stops.unfinished_filters(container_id)[:1]:
+                    report_killed_filter(self._work_dir, container_id, each.pid)
             self._processes.signal(container_id, number, spare=spare)
             if number == signal.SIGKILL:
                 for each in self._stops.survivors(container_id):
@@ -361,6 +366,8 @@ class Warden:
         else:
             self._processes.add(container_id, pid)
             self._used[container_id] = UNMEASURED
+            if "tty" in request:
+                self._on_terminals.add(container_id)
             self._probes.remember(for_joining(request, pid))
             self._replies.append(["started", container_id, pid])
 
@@ -411,6 +418,12 @@ class Warden:
         for probe_id in probe_ids:
             self._processes.signal(probe_id, signal.SIGKILL)
 
+    def _sparing(self, container_id: str) -> ChooseVictims:
+        # A terminal closes with its command, so no filter could deliver anything.
+        if container_id in self._on_terminals:
+            return list
+        return OutputFilters(self._work_dir, container_id).choose_victims
+
     def _reap(self) -> None:
         for container_id, status, used in self._processes.reap():
             is_probe = container_id in self._probes
@@ -439,6 +452,7 @@ class Warden:
 
     def _result(self, answer: list[Any]) -> None:
         self._log_pipes.finish(answer[1])
+        self._on_terminals.discard(answer[1])
         self._results[answer[1]] = answer
         if self._link is not None:
             self._replies.extend(self._with_usage(answer))

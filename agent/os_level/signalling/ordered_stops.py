@@ -162,6 +162,12 @@ class _OrderedStop:
         """Return the processes that the last `advance` found and that are still alive."""
         return list(filter(is_alive, self._members))
 
+    def unfinished_filters(self) -> list[Process]:
+        """Return the filters that are still running although their input has ended."""
+        pipes = Pipes(alive := self.survivors())
+        former = (each for each in alive if _key(each) in self._filters)
+        return [e for e in former if not pipes.is_filter(e, self._number)]
+
     def release(self) -> None:
         """Resume the suspended shells and the init process, so that the container can exit."""
         self._known = {}
@@ -351,6 +357,11 @@ class OrderedStops:
         Each process is remembered once found, so it is included even if a new search would miss it.
         """
         return self._stops[container_id].survivors() if container_id in self._stops else []
+
+    def unfinished_filters(self, container_id: str) -> list[Process]:
+        """Return the filters that would lose output if a container were killed now."""
+        stop = self._stops.get(container_id)
+        return [] if stop is None else stop.unfinished_filters()
 
     def end(self, container_id: str) -> None:
         """Forget a task that has exited or is being killed."""

@@ -54,7 +54,9 @@ class _Supervisor:
         while time.monotonic() < deadline_s and self._registry.has_sessions():
             self._handle_signal(_POLL_S)
         self._registry.end_job()
-        host.kill_remains(self._shell)
+        # After an ordinary exit, the agent ends what remains, and lets output filters finish first.
+        if self._is_stopping:
+            host.kill_remains(self._shell)
         return code
 
     def _handle_signal(self, timeout_s: float) -> None:

@@ -149,6 +149,26 @@ def test_run_logs_and_cp_fail_if_an_output_filter_was_cut_off(cluster, tmp_path)
         assert (ended.code, CUT_OFF in ended.err) == (5, True), ended
 
 
+def test_filter_that_is_killed_after_the_grace_period_makes_the_log_incomplete(cluster):
+    cluster.start_agent()
+    command = "exec > >(sh -c 'echo up; exec sleep 600'); echo lost; exec sleep 600"
+    cluster.cli("run", "-d", "--name", "cut", "--kill-grace", "3s", "--", "bash", "-c", command)
+    until(lambda: cluster.cli("logs", "cut").out == b"up\n")
+
+    cluster.cli("job", "cancel", "cut")
+    cluster.cli("job", "wait", "cut")
+
+    assert cluster.cli("logs", "cut").code == 5
+    assert b"at the end of the grace period" in cluster.cli("cp", "cut:stderr", "-").out
+
+
+def test_run_on_a_terminal_waits_for_no_filter(cluster):
+    cluster.start_agent()
+    command = "trap '' HUP; echo | { touch up; exec sleep 600; } & until [ -e up ]; do :; done"
+
+    assert cluster.cli("run", "-t", command).code == 0
+
+
 def test_daemon_that_inherits_the_input_of_a_run_is_no_output_filter(cluster):
     cluster.start_agent()
 

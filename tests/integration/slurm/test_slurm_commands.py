@@ -36,6 +36,12 @@ def test_script_gets_its_arguments_and_environment_and_returns_its_code(shell):
     assert shell(code, script) == ["7", "hello a b", r"$'\377'", "unset", "job.sh|FAILED|7:0"]
 
 
+def test_background_filter_of_a_script_finishes(shell):
+    script = "exec > >(sleep 1; sort -r); seq 3"
+
+    assert shell("sbatch -W -o out job.sh >&2; cat out", script) == ["3", "2", "1"]
+
+
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_step_broadcasts_input_and_returns_the_highest_code(shell, nodes):
     script = """
