@@ -88,7 +88,7 @@ class OutputFilters:
     def _is_filter(self, pid: int) -> bool:
         if not (_has_piped_stdin(pid) or _reads_a_named_pipe(pid)):
             return False
-        # What `exec` or SSH has started, such as an editor's server, does not belong to the command.
+        # A process from `exec` or SSH, such as an editor's server, is not part of the command.
         return not marked_container(pid).startswith(f"{self._container_id}..")
 
     def _report(self, pid: int) -> None:
