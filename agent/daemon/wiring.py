@@ -258,6 +258,7 @@ def _fetcher(base: Foundation, shell: Shell, sandboxes: SandboxManager) -> Fetch
     uploads = partial(from_leader, base.detector, base.identity)
     fetcher = Fetcher(str(base.work_dir), base.flags.fetcher_limits(), base.metrics, uploads)
     fetcher.outputs = partial(from_cluster, base.detector, base.identity)
+    fetcher.stamp_inputs = sandboxes.keeper.stamp_inputs
     fetcher.link_outputs, fetcher.on_missing = sandboxes.keeper.link_outputs, shell.outputs_missing
     return fetcher
 

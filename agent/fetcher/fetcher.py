@@ -74,6 +74,7 @@ class Fetcher:
 
     Attributes:
         outputs: Streams the outputs of earlier tasks.
+        stamp_inputs: Marks the outputs that a task has been given. Blocks.
         link_outputs: Links outputs that are on this agent, and returns whether it has. Blocks.
         on_missing: Called with a container's ID before its fetch fails for lack of outputs.
     """
@@ -82,6 +83,7 @@ class Fetcher:
         self, work_dir: str, limits: Limits, metrics: Metrics, uploads: UploadSource | None = None
     ) -> None:
         self.outputs: outputs.OutputsSource | None = None
+        self.stamp_inputs: Callable[[ContainerSpec], None] = lambda _: None
         self.link_outputs: Callable[[ContainerSpec, OutputSource], bool] = lambda *_: False
         self.on_missing: Callable[[str, MissingOutputs], None] = lambda *_: None
         self._uploads = uploads
@@ -209,6 +211,7 @@ class Fetcher:
             await self._fetch_all(spec.command, user, destination)
         for source in (each for each in sources if not each.is_own):
             await self._restore(spec, source, user, destination)
+        await asyncio.to_thread(self.stamp_inputs, spec)
         end_ns = await destination.in_thread(input_times.next_tick_ns)
         for source in (each for each in sources if each.is_own):
             if not await asyncio.to_thread(self.link_outputs, spec, source):

@@ -44,6 +44,15 @@ class Keeper:
     def _fetched(self, container_id: str, inputs_ns: tuple[int, int]) -> None:
         self.results.update(container_id, is_fetching=False, inputs_ns=inputs_ns)
 
+    def stamp_inputs(self, spec: ContainerSpec) -> None:
+        """Mark the outputs that a task has been given, to tell them from its own later. Blocks."""
+        if (kept := self.results.get(spec.container_id)) is not None and kept.patterns:
+            with (
+                contextlib.suppress(OSError),
+                result_trees.opened(str(self._work_dir), spec.sandbox, kept) as (_, tree),
+            ):
+                tree.stamp_inputs()
+
     def link_outputs(self, spec: ContainerSpec, source: OutputSource) -> bool:
         """Link the outputs of a task's earlier attempt, and return whether they are on this agent.
 

@@ -13,6 +13,7 @@ import os
 import posixpath
 import re
 import stat
+import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import reduce
@@ -34,6 +35,8 @@ _MAX_NAMES: Final = 5
 _MAX_LINKED_PATTERNS: Final = 32 * MAX_PATTERNS
 _LOG: Final = re.compile(r"std(out|err)(\.[0-9]+)?")
 _CACHE_NAMES: Final = frozenset({"__pycache__", ".cache"})
+# The extended attribute in which an output that arrived as an input has its `_stamp`.
+_STAMP: Final = "user.mesos_py.input"
 # The entries by which a virtual environment, a conda environment and a cache identify themselves.
 _CACHE_MARKERS: Final = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
 
@@ -172,11 +175,32 @@ class Tree:
             # Reading a log also reads its rotated parts.
             return kind == OUTPUTS and entry.parts[0] in FILES
         if self._kept.patterns:
-            return bool(entry.declared) and (kind != CHANGED or entry.role is Role.RESULT)
+            return bool(entry.declared) and (kind != CHANGED or self._has_own_content(entry))
         # Sockets, and the links to secrets and volumes, are no results that a copy could lack.
         mode = entry.found.st_mode
         has_data = stat.S_ISREG(mode) or stat.S_ISDIR(mode) or bool(self.target_of(entry))
         return entry.role is Role.RESULT and has_data
+
+    def stamp_inputs(self) -> None:
+        """Note the state of the outputs that have arrived as inputs, before the task starts."""
+        for each in self.walk(list(self.patterns()), only_declared=True):
+            if each.declared and each.role is not Role.LOG and stat.S_ISREG(each.found.st_mode):
+                # Extended attributes may be unsupported.
+                with contextlib.suppress(OSError), _opened_file(each) as fd:
+                    os.setxattr(fd, _STAMP, _stamp(each))
+
+    def _has_own_content(self, entry: Entry) -> bool:
+        """Return whether the task has written an entry, and not just changed its mode or owner."""
+        if entry.role is not Role.RESULT:
+            return False
+        if stat.S_ISLNK(entry.found.st_mode):
+            # A link cannot be modified, so this is the time of its creation.
+            start_ns, end_ns = self._kept.inputs_ns or (0, 0)
+            return not start_ns <= entry.found.st_mtime_ns < end_ns
+        if stat.S_ISREG(entry.found.st_mode):
+            with contextlib.suppress(OSError), _opened_file(entry) as fd:
+                return os.getxattr(fd, _STAMP) != _stamp(entry)
+        return True
 
     def relative_target(self, entry: Entry) -> str:
         """Like `target_of`, but relative to the link, so that it holds wherever a copy goes."""
@@ -251,6 +275,16 @@ class Tree:
             for each in entries:
                 if not (_LOG.fullmatch(each.name) and each.is_file(follow_symlinks=False)):
                     remove(fd, each.name)
+
+
+def _opened_file(entry: Entry) -> AbstractContextManager[int]:
+    return sandbox.closing(sandbox.open_file(entry.parent, entry.parts[-1:]))
+
+
+def _stamp(entry: Entry) -> bytes:
+    """Return a value that changes when a file is written or renamed, but not with its mode."""
+    path = zlib.crc32(os.fsencode("/".join(entry.parts)))
+    return b"%d %d %d" % (path, entry.found.st_size, entry.found.st_mtime_ns)
 
 
 def _selects(patterns: Iterable[str], path: str) -> bool:

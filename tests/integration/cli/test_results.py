@@ -258,6 +258,25 @@ def test_gang_members_get_the_leaders_newest_checkpoint_and_keep_their_own_files
     assert found[1] == ["ck2", "11", "12"]
 
 
+def test_gang_member_that_only_changes_permissions_gets_the_leaders_newest_checkpoint(hosts):
+    hosts.start("a")
+    hosts.cli("run", "mkdir out; echo first > out/ck; ln -s ck out/latest")
+    command = (
+        "i=$MESOS_PY_INSTANCE; n=$MESOS_PY_ATTEMPT; echo $(cat out/ck out/latest); "
+        f"chmod -R g+w out; chgrp -R $(id -g) out; touch {hosts.cluster.directory}/$i$n; "
+        "[ $n = 2 ] && exit; [ $i = 0 ] || exec sleep 1000; "
+        f"until [ -e {hosts.cluster.directory}/1$n ]; do sleep 0.1; done; "
+        "echo ck$n > out/ck; echo new$n > out/$n; ln -sf $n out/latest; exit 1"
+    )
+    options = "--together", "-n", "2", "--output", "out", "--retry", "2", "--retry-delay", "0.1s"
+    hosts.cli("run", "-d", "--from", "1", *options, command)
+    hosts.cli("job", "wait", "2")
+    hosts.cli("cp", "2:stdout", "logs")
+
+    for index in (0, 1):
+        assert (hosts.files / f"logs/{index}/stdout").read_text() == "ck1 new1\n"
+
+
 @pytest.mark.parametrize("count", ["1", "2"])
 def test_hint_names_the_attempt_that_left_the_files(hosts, count):
     hosts.start("a")
