@@ -23,6 +23,7 @@ from agent.os_level.processes import (
     descriptor_of,
     marked_container,
     read_about,
+    sleeps_in,
     start_ticks,
 )
 from agent.os_level.stdin_socket import TASK_STDIN
@@ -134,7 +135,7 @@ def _has_busy_member(pid: int) -> bool:
     """Return whether a process or a descendant computes, or waits to write to a full pipe."""
     family = [Process(pid, parent=0, session=0, ticks=start_ticks(pid))]
     for each in family:
-        if is_busy(each) or b"pipe_write" in read_about(each.pid, "wchan"):
+        if is_busy(each) or b"pipe_write" in sleeps_in(each.pid):
             return True
         family.extend(children_of([each]))
     return False

@@ -448,6 +448,14 @@ def descriptor_of(pid: int, fd: int) -> str:
         return ""
 
 
+def sleeps_in(pid: int) -> bytes:
+    """Return the name of the kernel function in which a process sleeps, or b"0" if it runs."""
+    # On a busy CPU, a process that has just gone to sleep stays on the run queue for a while, and
+    # `wchan` shows it as running. A read of `syscall` returns only when it has left the queue.
+    read_about(pid, "syscall")
+    return read_about(pid, "wchan")
+
+
 def read_about(pid: int | str, name: str) -> bytes:
     """Return the content of /proc/PID/NAME, or b"" if it cannot be read."""
     try:

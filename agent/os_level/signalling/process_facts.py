@@ -6,7 +6,7 @@ import os
 import sys
 from typing import Final
 
-from agent.os_level.processes import descriptor_of, read_about, start_ticks, stat_fields
+from agent.os_level.processes import descriptor_of, read_about, sleeps_in, start_ticks, stat_fields
 from agent.os_level.stopping import Process, send
 
 _PF_FORKNOEXEC: Final = 0x40
@@ -30,7 +30,7 @@ def is_asleep(process: Process) -> bool:
 def only_waits(process: Process) -> bool:
     """Return whether a process has one thread, which is blocked until a child exits."""
     return (
-        read(process, "wchan").startswith(b"do_wait") and _status_field(process, b"Threads") == b"1"
+        sleeps_in(process.pid).startswith(b"do_wait") and _status_field(process, b"Threads") == b"1"
     )
 
 
@@ -43,7 +43,7 @@ def awaits(process: Process, number: int) -> bool:
     """Return whether a process seems to take a signal through `signalfd` or `sigwait`."""
     if _is_in_mask(process, b"SigBlk", number):
         return True
-    if b"sigtimedwait" not in read(process, "wchan"):
+    if b"sigtimedwait" not in sleeps_in(process.pid):
         return False
     # `sigwait` unblocks the signals that it waits for. Their set is the call's first argument.
     try:

@@ -1,5 +1,6 @@
 """Attribution of processes to containers, including when it cannot be determined yet."""
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -7,7 +8,7 @@ import sys
 import pytest
 
 from agent.os_level import processes
-from tests.kit.waiting import until
+from tests.kit.waiting import LIMIT_S, Deadline, until
 
 SLEEP = ["/bin/sleep", "600"]
 
@@ -222,3 +223,22 @@ def test_negative_oom_score_is_reset_to_zero_and_others_are_kept(tmp_path, inher
     score.write_text(inherited)
     processes.reset_oom_score(str(score))
     assert score.read_text() == own
+
+
+def test_process_that_just_went_to_sleep_on_a_busy_cpu_shows_where_it_sleeps():
+    with contextlib.ExitStack() as stack:
+
+        def start_on_one_cpu(*argv):
+            pinned = ["taskset", "-c", str(min(os.sched_getaffinity(0))), *argv]
+            process = stack.enter_context(subprocess.Popen(pinned, stdout=subprocess.PIPE))
+            stack.callback(process.kill)
+            return process.pid
+
+        start_on_one_cpu("sh", "-c", "while :; do :; done")
+        for _ in range(10):
+            writer = start_on_one_cpu("yes")
+            # Poll without a pause, because the kernel hides the function only for a moment.
+            deadline = Deadline(LIMIT_S)
+            while processes.stat_fields(writer)[0] != b"S":
+                assert not deadline.expired()
+            assert b"pipe_write" in processes.sleeps_in(writer)
