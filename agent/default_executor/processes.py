@@ -17,11 +17,7 @@ from agent.default_executor.fetching import TaskFetcher
 from agent.default_executor.temporary import MemberTempDirs
 from agent.default_executor.traversal import allow_traversal
 from agent.os_level import sandbox, volume_links
-from agent.os_level.processes import (
-    Processes,
-    leads_session,
-    start_ticks,
-)
+from agent.os_level.processes import Processes, leads_session
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import Spawner, StartError, StartRequest
@@ -30,6 +26,7 @@ from agent.os_level.volume_links import SandboxDir
 from agent.volumes.links import VolumeLinks
 from agent.volumes.secrets import SecretStore
 from mesos_py.base.prctl import become_subreaper
+from mesos_py.base.procfs import start_ticks
 from mesos_py.errors import MesosPyError
 from mesos_py.v1 import types_pb2 as pb
 

@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 
 import psutil
 
-from agent.os_level.processes import container_of, read_file, stat_fields
+from agent.os_level.processes import container_of
+from mesos_py.base.procfs import read_file, stat_fields
 from mesos_py.host import socket_owners
 from mesos_py.model import open_loopback
 

@@ -20,10 +20,10 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
 from mesos_py.base.consumption import UNMEASURED, Consumption
+from mesos_py.base.procfs import ZOMBIE, read_file, stat_fields
 
 # Identifies processes that have left their container's session or process group.
 MARKER: Final = b"MESOS_CONTAINER_ID="
-_ZOMBIE: Final = b"Z"
 # OOM killer adjustment of this process; -1000 exempts it.
 OOM_SCORE: Final = "/proc/self/oom_score_adj"
 # Retry interval for a process whose container cannot be identified yet, followed by the timeouts
@@ -422,55 +422,7 @@ def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
 def _identify_timeout_s(pid: int | str) -> float:
     """Return how long to keep retrying a process whose environment appears empty."""
     fields = stat_fields(pid)
-    if len(fields) <= 48 or fields[0] == _ZOMBIE:
+    if len(fields) <= 48 or fields[0] == ZOMBIE:
         return 0  # its children are already reparented, so one more pass finds them
     # env_start == env_end (proc_pid_stat(5)): the environment is empty or not yet copied.
     return _NO_ENVIRONMENT_S if fields[47] == fields[48] != b"0" else _IDENTIFY_TIMEOUT_S
-
-
-def start_ticks(pid: int | str) -> int:
-    """Return a process's start time in clock ticks since boot, or 0 if it has exited."""
-    fields = stat_fields(pid)
-    return int(fields[19]) if len(fields) > 19 and fields[0] not in (_ZOMBIE, b"X") else 0
-
-
-def stat_fields(pid: int | str) -> list[bytes]:
-    """Return the fields of /proc/PID/stat after `comm`, or [] if the process is gone."""
-    # `comm` can itself contain parentheses.
-    return read_about(pid, "stat").rpartition(b")")[2].split()
-
-
-def descriptor_of(pid: int, fd: int) -> str:
-    """Return what a process's descriptor refers to, or "" if that cannot be read."""
-    try:
-        return os.readlink(f"/proc/{pid}/fd/{fd}")  # noqa: PTH115
-    except OSError:
-        return ""
-
-
-def sleeps_in(pid: int) -> bytes:
-    """Return the name of the kernel function in which a process sleeps, or b"0" if it runs."""
-    # On a busy CPU, a process that has just gone to sleep stays on the run queue for a while, and
-    # `wchan` shows it as running. A read of `syscall` returns only when it has left the queue.
-    read_about(pid, "syscall")
-    return read_about(pid, "wchan")
-
-
-def read_about(pid: int | str, name: str) -> bytes:
-    """Return the content of /proc/PID/NAME, or b"" if it cannot be read."""
-    try:
-        return read_file(f"/proc/{pid}/{name}")
-    except OSError:
-        return b""
-
-
-def read_file(path: str) -> bytes:
-    """Return the content of a file in /proc. Raises OSError."""
-    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        pieces = []
-        while piece := os.read(fd, 65536):
-            pieces.append(piece)
-        return b"".join(pieces)
-    finally:
-        os.close(fd)

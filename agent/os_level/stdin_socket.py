@@ -10,11 +10,12 @@ import contextlib
 import fcntl
 import os
 import socket
-import stat
 import struct
 import termios
 from collections.abc import Iterator
 from typing import Final
+
+from mesos_py.base.output_filters import TASK_STDIN
 
 # The request header: byte offset, EOF flag, and terminal rows and columns. The data follows.
 REQUEST: Final = struct.Struct(">Q?HH")
@@ -22,9 +23,6 @@ REQUEST: Final = struct.Struct(">Q?HH")
 REPLY: Final = struct.Struct(">Q?")
 # The maximum data per request, which fits the kernel's default socket buffer.
 MAX_DATA_BYTES: Final = 128 * 1024
-# The mode bit of the pipe that is a task's own stdin. Any process of the task may inherit that
-# pipe, so reading from it does not make a process an output filter.
-TASK_STDIN: Final = stat.S_ISVTX
 _PIPE_BYTES: Final = 512 * 1024
 _REQUEST_TIMEOUT_S: Final = 1.0
 

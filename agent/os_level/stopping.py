@@ -14,7 +14,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from agent.os_level.processes import marked_container, read_file, stat_fields
+from agent.os_level.processes import marked_container
+from mesos_py.base.procfs import child_pids, read_file, stat_fields, thread_states
 
 # The process states for stopped, traced, zombie and dead. See proc_pid_stat(5).
 _IDLE_STATES: Final = (b"T", b"t", b"Z", b"X")
@@ -135,17 +136,10 @@ class ProcessTable:
 
 
 def children_of(parents: Iterable[Process]) -> list[Process]:
-    """Return the children of some processes, without reading all processes of the host.
-
-    The result can be incomplete, and is empty on a kernel without CONFIG_PROC_CHILDREN.
-    """
+    """Return the children of some processes. See `child_pids` for the limits."""
     found: list[Process] = []
-    for parent in parents:
-        pids: list[bytes] = []
-        for thread in _threads(parent):
-            with contextlib.suppress(OSError):
-                pids += read_file(f"/proc/{parent.pid}/task/{thread}/children").split()
-        listed = (_process(int(pid)) for pid in pids)
+    for parent in filter(_exists, parents):
+        listed = map(_process, child_pids(parent.pid))
         found += (each for each in listed if each is not None and each.parent == parent.pid)
     return found
 
@@ -160,21 +154,7 @@ def is_relay(pid: int) -> bool:
 
 def is_stopped(process: Process) -> bool:
     """Return whether all threads of a process have stopped or exited."""
-    states = (stat_fields(f"{process.pid}/task/{thread}") for thread in _threads(process))
-    return all(not fields or fields[0] in _IDLE_STATES for fields in states)
-
-
-def is_busy(process: Process) -> bool:
-    """Return whether a thread of a process is runnable or waits for a disk."""
-    states = (stat_fields(f"{process.pid}/task/{thread}") for thread in _threads(process))
-    return any(fields and fields[0] in (b"R", b"D") for fields in states)
-
-
-def _threads(process: Process) -> list[str]:
-    try:
-        return os.listdir(f"/proc/{process.pid}/task") if _exists(process) else []  # noqa: PTH208
-    except OSError:
-        return []
+    return not _exists(process) or all(each in _IDLE_STATES for each in thread_states(process.pid))
 
 
 def _exists(process: Process) -> bool:

@@ -17,8 +17,8 @@ import psutil
 from agent.checks.addresses import Addresses
 from agent.checks.dial import ProbeUnavailable, network_of, open_socket
 from agent.core.state.records import Executor
-from agent.os_level.processes import read_file, start_ticks
 from agent.os_level.stopping import ProcessTable
+from mesos_py.base.procfs import read_file, start_ticks
 from mesos_py.errors import Conflict, Unavailable
 from mesos_py.streams.sockets import reason_of
 

@@ -17,9 +17,9 @@ from agent.containers.docker.retries import MAX_RETRY_S
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.signals import TaskSignals
 from agent.core.state.effects import Signal
-from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.targets import Target
 from mesos_py.base.backoff import next_delay_s
+from mesos_py.base.procfs import start_ticks
 from mesos_py.errors import InvalidValue
 from mesos_py.model.stopping import signal_name
 from mesos_py.telemetry import logs

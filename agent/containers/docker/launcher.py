@@ -46,10 +46,10 @@ from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import without_volumes
 from agent.core.tasks.returns import RESTARTED
 from agent.isolation.base import Limitation
-from agent.os_level.processes import start_ticks
 from agent.os_level.sandbox import STDOUT
 from agent.os_level.signalling.targets import Target
 from agent.os_level.users import Users
+from mesos_py.base.procfs import start_ticks
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.model.sidecars import MAIN
 from mesos_py.model.stopping import SIGNALS

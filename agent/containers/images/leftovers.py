@@ -8,18 +8,19 @@ import signal
 import stat
 import time
 
-from agent.os_level.output_filters import OutputFilters
-from agent.os_level.processes import SPARED_RETRY_S, start_ticks
+from agent.os_level.output_filters import spare_filters
+from agent.os_level.processes import SPARED_RETRY_S
 from agent.os_level.signalling.process_facts import is_alive
-from agent.os_level.stdin_socket import TASK_STDIN
 from agent.os_level.stopping import Process, children_of, send
+from mesos_py.base.output_filters import TASK_STDIN
+from mesos_py.base.procfs import start_ticks
 
 
 def wait_for_filters(init_pid: int, work_dir: str, container_id: str) -> None:
     """Kill the init's children, and give those that filter the output time to finish."""
     init = Process(init_pid, parent=0, session=0, ticks=start_ticks(init_pid))
     _mark_stdin(init_pid)
-    filters = OutputFilters(work_dir, container_id)
+    choose_victims = spare_filters(work_dir, container_id)
     known: list[Process] = []
     while True:
         children = children_of([init])
@@ -29,7 +30,7 @@ def wait_for_filters(init_pid: int, work_dir: str, container_id: str) -> None:
         if not leftovers and children == known:
             return
         known = [each for each in children if each.pid not in leftovers]
-        for pid in filters.choose_victims(leftovers):
+        for pid in choose_victims(leftovers):
             send(leftovers[pid], signal.SIGKILL)
         if leftovers:
             time.sleep(SPARED_RETRY_S)

@@ -29,10 +29,10 @@ from agent.core.tasks.returns import RESTARTED
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import Limitation
 from agent.isolation.runner import IsolatorRunner
-from agent.os_level.processes import start_ticks
 from agent.os_level.signalling.targets import Target
 from agent.os_level.spawn import StartRequest
 from mesos_py.base.consumption import UNMEASURED, Consumption
+from mesos_py.base.procfs import start_ticks
 from mesos_py.model.stopping import SIGNALS
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

@@ -15,15 +15,15 @@ from typing import Final
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED
 from agent.core.state.records import Exit
-from agent.os_level.output_filters import OutputFilters
+from agent.os_level.output_filters import spare_filters
 from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     Processes,
     children,
     container_of,
     leads_session,
-    start_ticks,
 )
+from mesos_py.base.procfs import start_ticks
 
 # How long to wait for an exec, which normally takes about a millisecond.
 _EXEC_S: Final = 0.1
@@ -40,9 +40,7 @@ class Orphans:
     ) -> None:
         self._ended = ended
         self._flush = flush
-        self._orphans = Processes(
-            shared=True, sparing=lambda each: OutputFilters(work_dir, each).choose_victims
-        )
+        self._orphans = Processes(shared=True, sparing=lambda each: spare_filters(work_dir, each))
         self._detached = pidfd_watcher.PidfdWatcher(self._detached_exited)
         self._retry: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()

@@ -16,8 +16,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agent.os_level.processes import marked_container, start_ticks
+from agent.os_level.processes import marked_container
 from mesos_py.base import syscalls
+from mesos_py.base.procfs import start_ticks
 
 # The kernel tells a process's status only after init has reaped the process. That can take a
 # moment, and the first process of a Docker container may never do it.

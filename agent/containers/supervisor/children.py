@@ -14,10 +14,11 @@ from typing import Final
 
 from agent.containers.supervisor.protocol import NAME_VARIABLE, Program
 from agent.os_level import processes
-from agent.os_level.output_filters import OutputFilters, report_killed_filter
+from agent.os_level.output_filters import report_killed_filter, spare_filters
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, send_quietly
 from agent.os_level.spawn import Spawner, StartError
+from mesos_py.base.procfs import start_ticks
 
 _MARKER: Final = f"{NAME_VARIABLE}=".encode()
 # The wait status with which a shell reports a command that it cannot run.
@@ -29,7 +30,7 @@ class Child:
 
     def __init__(self, program: Program, pid: int, error: str = "") -> None:
         self.program, self.name, self.error = program, program["name"], error
-        self.target = Target(self.name, pid, processes.start_ticks(pid), bool(program["pid_file"]))
+        self.target = Target(self.name, pid, start_ticks(pid), bool(program["pid_file"]))
         self.started_s = time.monotonic()
         self.status, self.has_ended = _NOT_STARTED, bool(error)
         # The signal with which the program is being stopped, or 0 if no stop was requested.
@@ -113,7 +114,7 @@ class Children:
     def _sparing(self, _name: str) -> processes.ChooseVictims:
         if os.isatty(1):
             return list
-        return OutputFilters(self._work_dir, self._container_id).choose_victims
+        return spare_filters(self._work_dir, self._container_id)
 
     def _kill(self, child: Child) -> None:
         child.kill_s = math.inf
@@ -128,7 +129,7 @@ class Children:
         """Signal one process that `stop` missed because the process left its process group."""
         for pid in processes.children():
             if processes.container_of(pid, _MARKER) == child.name:
-                target = Target(child.name, pid, processes.start_ticks(pid))
+                target = Target(child.name, pid, start_ticks(pid))
                 self._stops.begin(target, Order(child.stop_signal))
                 return
 

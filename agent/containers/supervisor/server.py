@@ -27,10 +27,10 @@ from typing import Final
 from agent.containers.supervisor import protocol
 from agent.containers.supervisor.children import Child, Children
 from agent.containers.supervisor.protocol import Plan, Program, Report
-from agent.os_level.processes import read_file
 from agent.os_level.signalling.targets import notify
 from mesos_py.base.backoff import next_delay_s
 from mesos_py.base.prctl import become_subreaper
+from mesos_py.base.procfs import read_file
 
 _MIN_BACKOFF_S: Final = 1.0
 _MAX_BACKOFF_S: Final = 60.0

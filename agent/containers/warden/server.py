@@ -28,7 +28,7 @@ from typing import Any, Final, cast
 from agent.containers.warden import protocol
 from agent.containers.warden.probes import Probes
 from agent.os_level.log_pipes import LogPipes
-from agent.os_level.output_filters import OutputFilters, report_killed_filter
+from agent.os_level.output_filters import report_killed_filter, spare_filters
 from agent.os_level.processes import OOM_SCORE, ChooseVictims, Processes, reset_oom_score
 from agent.os_level.sandbox import open_root
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
@@ -422,7 +422,7 @@ class Warden:
         # A terminal closes with its command, so no filter could deliver anything.
         if container_id in self._on_terminals:
             return list
-        return OutputFilters(self._work_dir, container_id).choose_victims
+        return spare_filters(self._work_dir, container_id)
 
     def _reap(self) -> None:
         for container_id, status, used in self._processes.reap():

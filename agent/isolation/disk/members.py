@@ -12,7 +12,8 @@ from typing import Final
 import psutil
 
 from agent.isolation.disk.poll_interval import IDLE_RATIO
-from agent.os_level.processes import marked_container, read_file, stat_fields
+from agent.os_level.processes import marked_container
+from mesos_py.base.procfs import read_file, stat_fields
 
 _MIN_REUSE_S: Final = 0.5
 

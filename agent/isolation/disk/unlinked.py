@@ -16,7 +16,7 @@ from typing import Final
 
 from agent.isolation.disk.walk import BLOCK
 from agent.os_level import sandbox
-from agent.os_level.processes import read_file
+from mesos_py.base.procfs import read_file
 
 _DELETED: Final = " (deleted)"
 # A line of /proc/PID/maps: start, end, permissions, major, minor, inode and path.

@@ -25,7 +25,6 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from agent.os_level import output_filters
 from agent.os_level.relay import LINGER_SIGNAL
 from agent.os_level.signalling import shapes, traps
 from agent.os_level.signalling.process_facts import is_alive, pending_signals, program_name, read
@@ -39,6 +38,7 @@ from agent.os_level.signalling.recipients import (
 )
 from agent.os_level.signalling.targets import Target, TaskProcesses, processes_of, send_quietly
 from agent.os_level.stopping import Process, ProcessTable, is_stopped
+from mesos_py.base import output_filters
 
 # Bounds of the delay between checks for exits. Most tasks exit at once, so the delay grows.
 _MIN_POLL_S: Final = 0.005

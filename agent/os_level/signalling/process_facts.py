@@ -6,8 +6,8 @@ import os
 import sys
 from typing import Final
 
-from agent.os_level.processes import descriptor_of, read_about, sleeps_in, start_ticks, stat_fields
 from agent.os_level.stopping import Process, send
+from mesos_py.base.procfs import descriptor_of, read_about, sleeps_in, start_ticks, stat_fields
 
 _PF_FORKNOEXEC: Final = 0x40
 

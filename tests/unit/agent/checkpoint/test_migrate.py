@@ -12,9 +12,9 @@ from agent.checkpoint.copies import opened
 from agent.core.state.journal import AGENT_KEY, Kind
 from agent.core.state.volume_mounts import VolumeKey
 from agent.daemon import floor
-from agent.os_level.processes import start_ticks
 from agent.volumes.store import VolumeStore
 from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.procfs import start_ticks
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.v1 import checkpoint_pb2

@@ -9,9 +9,10 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from agent.os_level import log_pipes, output_filters
-from agent.os_level.output_filters import OutputFilters
+from agent.os_level import log_pipes
+from agent.os_level.output_filters import spare_filters
 from agent.sandboxes.logfile import expected_length
+from mesos_py.base import output_filters
 from tests.kit.waiting import until
 
 
@@ -26,7 +27,7 @@ class Task:
         self.ends = self._pipes.create("c1", [], [each.fileno() for each in logs], owner)
         for each in self.ends:
             stack.callback(os.close, each)
-        self.filters = OutputFilters(str(directory), "c1")
+        self._choose_victims = spare_filters(str(directory), "c1")
 
     def start(self, *argv, is_busy=False, **streams):
         streams = {"stdin": subprocess.PIPE, "stdout": self.ends[0], "stderr": None} | streams
@@ -37,7 +38,7 @@ class Task:
 
     def victims_at(self, now_s, *leftovers):
         self._clock.monotonic = lambda: now_s
-        chosen = self.filters.choose_victims([each.pid for each in leftovers])
+        chosen = self._choose_victims([each.pid for each in leftovers])
         return [each for each in leftovers if each.pid in chosen]
 
     def end(self):
@@ -71,7 +72,7 @@ def test_only_processes_that_read_a_pipe_or_a_socket_are_spared(task):
 def test_filter_of_a_task_without_pipes_is_killed_at_once(task):
     process = task.start("cat")
 
-    assert OutputFilters(str(task.directory), "c2").choose_victims([process.pid]) == [process.pid]
+    assert spare_filters(str(task.directory), "c2")([process.pid]) == [process.pid]
 
 
 @pytest.mark.parametrize("argv", [["sh", "-c", "while :; do :; done"], ["yes"]])

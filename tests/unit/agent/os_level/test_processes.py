@@ -1,6 +1,5 @@
 """Attribution of processes to containers, including when it cannot be determined yet."""
 
-import contextlib
 import os
 import subprocess
 import sys
@@ -8,7 +7,8 @@ import sys
 import pytest
 
 from agent.os_level import processes
-from tests.kit.waiting import LIMIT_S, Deadline, until
+from mesos_py.base.procfs import stat_fields
+from tests.kit.waiting import until
 
 SLEEP = ["/bin/sleep", "600"]
 
@@ -61,7 +61,7 @@ def start():
         started.append(process)
         if argv == SLEEP:
             # Popen returns during the exec, before the process can be identified.
-            until(lambda: processes.stat_fields(process.pid)[48] != b"0")
+            until(lambda: stat_fields(process.pid)[48] != b"0")
         return process
 
     yield start
@@ -223,22 +223,3 @@ def test_negative_oom_score_is_reset_to_zero_and_others_are_kept(tmp_path, inher
     score.write_text(inherited)
     processes.reset_oom_score(str(score))
     assert score.read_text() == own
-
-
-def test_process_that_just_went_to_sleep_on_a_busy_cpu_shows_where_it_sleeps():
-    with contextlib.ExitStack() as stack:
-
-        def start_on_one_cpu(*argv):
-            pinned = ["taskset", "-c", str(min(os.sched_getaffinity(0))), *argv]
-            process = stack.enter_context(subprocess.Popen(pinned, stdout=subprocess.PIPE))
-            stack.callback(process.kill)
-            return process.pid
-
-        start_on_one_cpu("sh", "-c", "while :; do :; done")
-        for _ in range(10):
-            writer = start_on_one_cpu("yes")
-            # Poll without a pause, because the kernel hides the function only for a moment.
-            deadline = Deadline(LIMIT_S)
-            while processes.stat_fields(writer)[0] != b"S":
-                assert not deadline.expired()
-            assert b"pipe_write" in processes.sleeps_in(writer)

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.os_level import output_filters
-from agent.os_level.processes import start_ticks
 from agent.os_level.signalling import ordered_stops
 from agent.os_level.signalling.ordered_stops import Order, OrderedStops
 from agent.os_level.signalling.targets import Target, notify, notify_if_handled
+from mesos_py.base import output_filters
+from mesos_py.base.procfs import start_ticks
 from tests.kit.waiting import until, until_asleep
 
 pytestmark = pytest.mark.long
