@@ -291,7 +291,8 @@ def launcher(request, lacking):
     argv = REAL_LAUNCHERS[request.param].split()
     if str(CACHE) in " ".join(argv) and not shutil.which("micromamba"):
         pytest.skip("needs micromamba")
-    if not shutil.which(argv[0]) or (argv[0] == "sudo" and os.geteuid()):
+    is_set_up = all(Path(each).exists() for each in argv if each.startswith(str(CACHE)))
+    if not (is_set_up and shutil.which(argv[0])) or (argv[0] == "sudo" and os.geteuid()):
         lacking(f"{request.param}, and root for sudo")
     return argv
 
