@@ -14,7 +14,6 @@ from frameworks.slurm.node import shells
 # The directory from which the `frameworks` package is imported.
 ROOT = os.path.abspath(__file__).rsplit("/", 4)[0]
 _LOGIN_TIMEOUT_S = 120
-_LINGER_S = 0.3
 _MARK = "mesos-py-login-environment"
 
 
@@ -179,17 +178,6 @@ def exit_code(pid: int) -> int | None:
     """Reap a child, and return its exit code, -N for signal N, or None if it is still running."""
     ended, status = os.waitpid(pid, os.WNOHANG)
     return os.waitstatus_to_exitcode(status) if ended else None
-
-
-def kill_remains(pid: int) -> None:
-    """Kill what remains of an exited child's process group.
-
-    Wait briefly first, so that a process such as `tee` can write its last lines.
-    """
-    deadline_s = time.monotonic() + _LINGER_S
-    while send(-pid, 0) and time.monotonic() < deadline_s:
-        time.sleep(0.01)
-    send(-pid, signal.SIGKILL)
 
 
 def exit_like(code: int) -> None:

@@ -56,7 +56,7 @@ class _Supervisor:
         self._registry.end_job()
         # After an ordinary exit, the agent ends what remains, and lets output filters finish first.
         if self._is_stopping:
-            host.kill_remains(self._shell)
+            host.send(-self._shell, signal.SIGKILL)
         return code
 
     def _handle_signal(self, timeout_s: float) -> None:

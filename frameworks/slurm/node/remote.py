@@ -15,6 +15,7 @@ from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.errors import SlurmError
 from frameworks.slurm.node import channel, host, limits, link, memory
 from frameworks.slurm.node.mpi import guards
+from frameworks.slurm.node.task_process import POLL_S, TaskProcess
 
 Peer = channel.Channel | link.Link
 Request = dict[str, Any]
@@ -84,10 +85,11 @@ async def run_task(leader: Peer, task: Variables, abort: int = signal.SIGKILL) -
     """
     pid, (stdin, *outputs) = _start((await leader.receive())[1], task)
     chunks: asyncio.Queue[bytes] = asyncio.Queue()
-    ended = asyncio.create_task(_wait(pid))
+    process = TaskProcess(pid, stdin)
+    ended = asyncio.create_task(_wait(process))
     helpers = [
         asyncio.create_task(_feed(leader, stdin, chunks)),
-        asyncio.create_task(_report(leader, outputs, ended, task)),
+        asyncio.create_task(_report(leader, outputs, process, ended, task)),
     ]
     try:
         while (message := await leader.receive())[0] != "close":
@@ -97,9 +99,9 @@ async def run_task(leader: Peer, task: Variables, abort: int = signal.SIGKILL) -
             elif kind == "window":
                 termios.tcsetwinsize(outputs[0], value)
             elif not ended.done():
-                host.send(-pid, value)
+                process.send(value)
     finally:
-        if not ended.done() and not host.send(-pid, abort):
+        if not ended.done() and not process.send(abort):
             host.send(pid, abort)
         for each in helpers:
             each.cancel()
@@ -110,12 +112,11 @@ async def run_task(leader: Peer, task: Variables, abort: int = signal.SIGKILL) -
     return ended.result()
 
 
-async def _wait(pid: int) -> int:
+async def _wait(process: TaskProcess) -> int:
     pause_s = 0.002
-    while (code := host.exit_code(pid)) is None:
-        await asyncio.sleep(pause_s)
+    while (code := process.exit_code()) is None:
+        await asyncio.sleep(POLL_S if process.is_flushing else pause_s)
         pause_s = min(2 * pause_s, 0.2)
-    host.kill_remains(pid)
     return code
 
 
@@ -143,10 +144,16 @@ async def _feed(leader: Peer, stdin: int, chunks: asyncio.Queue[bytes]) -> None:
 
 
 async def _report(
-    leader: Peer, outputs: list[int], ended: asyncio.Task[int], task: Variables
+    leader: Peer,
+    outputs: list[int],
+    process: TaskProcess,
+    ended: asyncio.Task[int],
+    task: Variables,
 ) -> None:
     await asyncio.gather(*(_copy(leader, n, pipe, ended) for n, pipe in enumerate(outputs, 1)))
     code = await asyncio.shield(ended)
+    if process.loss:
+        await leader.send("output", (len(outputs), b64encode(process.loss.encode()).decode()))
     is_member = "MESOS_PY_LEADER_PORT" in task and task["MESOS_PY_INSTANCE"] != "0"
     if is_member and (kills := memory.oom_kills(task["MESOS_CONTAINER_ID"])):
         await leader.send("oom", (task["MESOS_PY_INSTANCE"], kills))

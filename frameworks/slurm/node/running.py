@@ -12,6 +12,7 @@ from frameworks.slurm.core import signals, values
 from frameworks.slurm.core.environment import Variables
 from frameworks.slurm.core.options import Options
 from frameworks.slurm.node import host
+from frameworks.slurm.node.task_process import POLL_S, TaskProcess
 
 AWAITED = {
     *signals.FORWARDED,
@@ -27,22 +28,24 @@ class RunningStep:
 
     def __init__(self, options: Options, tasks: list[Variables]) -> None:
         self._options, self._tasks = options, tasks
-        self._ranks: dict[int, int] = {}
+        # The tasks that have not ended, by rank.
+        self._ranks: dict[int, TaskProcess] = {}
         self._stand_ins: set[int] = set()
         self._codes: dict[int, int] = {}
+        self._losses = ""
         self._kill_s, self._is_terminated = math.inf, False
 
-    def add(self, pid: int, *, is_stand_in: bool) -> None:
-        """Add the process of the next rank."""
-        self._ranks[pid] = len(self._ranks)
+    def add(self, rank: int, task: TaskProcess, *, is_stand_in: bool) -> None:
+        """Add the process of a rank."""
+        self._ranks[rank] = task
         if is_stand_in:
-            self._stand_ins.add(pid)
+            self._stand_ins.add(rank)
 
     def send(self, number: int) -> None:
         """Signal the tasks that are still running."""
-        for pid in self._ranks:
-            suspends = number == signals.SUSPEND_STEPS and pid not in self._stand_ins
-            host.send(-pid, signal.SIGSTOP if suspends else number)
+        for rank, task in self._ranks.items():
+            suspends = number == signals.SUSPEND_STEPS and rank not in self._stand_ins
+            task.send(signal.SIGSTOP if suspends else number)
 
     def wait(self, poll_mpi: Callable[[float], int | None] | None) -> int:
         """Wait for all tasks, and return the step's exit code.
@@ -52,7 +55,8 @@ class RunningStep:
         limit_s = time.monotonic() + (values.time_limit(self._options.get("time", "0")) or math.inf)
         while self._ranks:
             left_s = min(limit_s, self._kill_s) - time.monotonic()
-            received = signal.sigtimedwait(AWAITED, max(0, min(left_s, 3600)))
+            pause_s = POLL_S if any(each.is_flushing for each in self._ranks.values()) else 3600
+            received = signal.sigtimedwait(AWAITED, max(0, min(left_s, pause_s)))
             number = received.si_signo if received else signal.SIGCHLD
             if number == signal.SIGCHLD:
                 self._reap(is_mpi=poll_mpi is not None)
@@ -77,11 +81,12 @@ class RunningStep:
         )
 
     def _reap(self, *, is_mpi: bool) -> None:
-        for pid in list(self._ranks):
-            if (code := host.exit_code(pid)) is None:
+        for rank, task in list(self._ranks.items()):
+            if (code := task.exit_code()) is None:
                 continue
-            self._codes[self._ranks.pop(pid)] = code
-            host.kill_remains(pid)
+            del self._ranks[rank]
+            self._codes[rank] = code
+            self._losses += task.loss
             self._kill_after(values.number(self._options, "wait") or math.inf)
             kills = self._options.get("kill-on-bad-exit")
             if code and kills not in (None, "0"):
@@ -100,6 +105,8 @@ class RunningStep:
 
     def report(self) -> None:
         """Print a line for each task that has failed."""
+        if self._losses:
+            sys.stderr.write(self._losses)
         for rank, code in sorted(self._codes.items()):
             if code:
                 how = f"Exited with exit code {code}" if code > 0 else signal.strsignal(-code)

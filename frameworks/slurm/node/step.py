@@ -21,6 +21,7 @@ from frameworks.slurm.node.mpi import detection, guards
 from frameworks.slurm.node.registry import Registry
 from frameworks.slurm.node.running import AWAITED, RunningStep
 from frameworks.slurm.node.streams import Streams
+from frameworks.slurm.node.task_process import TaskProcess
 
 if TYPE_CHECKING:
     from frameworks.slurm.node.mpi.world import World
@@ -81,7 +82,8 @@ def run(options: Options, argv: list[str], own: Variables) -> int:
             if not (pid := host.fork(streams.of_tasks[rank])):
                 resource.setrlimit(resource.RLIMIT_NOFILE, files)
                 _become(task, commands[rank], variables[rank], job, wanted, pty=pty)
-            running.add(pid, is_stand_in=pty or task.node > 0)
+            process = TaskProcess(pid, streams.of_tasks[rank][0])
+            running.add(rank, process, is_stand_in=pty or task.node > 0)
         streams.start()
         if world:
             threading.Thread(target=world.copy_messages, daemon=True).start()

@@ -42,6 +42,27 @@ def test_background_filter_of_a_script_finishes(shell):
     assert shell("sbatch -W -o out job.sh >&2; cat out", script) == ["3", "2", "1"]
 
 
+def test_background_filters_of_a_step_finish_on_every_node(shell):
+    script = "srun -l bash -c 'exec > >(sleep 1; sort -r); sleep 600 & seq 2'"
+
+    found = shell("sbatch -W -N2 -o out job.sh >&2; sort -s -k1,1 out", script)
+
+    assert found == ["0: 2", "0: 1", "1: 2", "1: 1"]
+
+
+@pytest.mark.parametrize("node", ["-N1 -n1", "-N1 -n1 -r1"])
+def test_step_that_is_stopped_while_its_filter_runs_fails(shell, node):
+    script = f"""
+    srun {node} bash -c 'exec > >(while kill -0 $$; do sleep 0.05; done 2>/dev/null
+        touch alone; exec sleep 600); echo lost' &
+    until [ -e alone ]; do sleep 0.05; done
+    kill $!; wait $!; echo $?
+    """
+
+    assert shell("sbatch -W -N2 -o out -e err job.sh >&2; cat out", script) == ["1"]
+    assert "when the step was stopped" in shell("cat err")[0]
+
+
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_step_broadcasts_input_and_returns_the_highest_code(shell, nodes):
     script = """
