@@ -172,7 +172,7 @@ class NestedContainers:
         # Validate before opening any descriptors.
         names = nested.container_path(_FIELD, container_id)
         try:
-            session = Session(spec.terminal)
+            session = Session(spec.terminal, has_leftovers=spec.joins_task)
         except OSError as error:
             raise Unavailable(f"cannot open a session: {error.strerror}") from None
         try:
@@ -481,6 +481,9 @@ class NestedContainers:
         if not container.alive:
             return
         container.exit = exit
+        if container.session is not None:
+            # A quick exit is reported before `_start` has resumed.
+            container.session.close_child_fds()
         descendants = list(self._live_descendants(container.names))
         for each in descendants:
             self._signal(each, _KILL)

@@ -23,6 +23,12 @@ from mesos_py.errors import Conflict, InvalidValue
 
 CHUNK_BYTES: Final = 65_536
 MAX_LISTENERS: Final = 16
+# How long the output of a session's leftovers is awaited. They keep running afterwards.
+LINGER_S: Final = 2.0
+DISCARDING: Final = (
+    b"mesos-py: the command has left a process that still holds its output, "
+    b"and the rest of that output is discarded\n"
+)
 
 
 class Kind(enum.Enum):
@@ -48,9 +54,14 @@ class Session:
     Must be used from one event loop. Call both `close_child_fds` and `close` to release them.
     """
 
-    def __init__(self, terminal: Size | None = None) -> None:
-        """Open pipes, or a terminal of the given size with all output on STDOUT. Raises OSError."""
+    def __init__(self, terminal: Size | None = None, *, has_leftovers: bool = False) -> None:
+        """Open pipes, or a terminal of the given size with all output on STDOUT. Raises OSError.
+
+        `has_leftovers` says that the process's background programs may outlive it.
+        """
         self.terminal = terminal is not None
+        self._has_leftovers = has_leftovers
+        self._linger: asyncio.TimerHandle | None = None
         self._listeners: list[Listener] = []
         # Takes over, and must close, each output pipe that still has a writer at the end.
         self.hand_over: Callable[[int], None] = os.close
@@ -72,9 +83,9 @@ class Session:
             self.close()
             self.close_child_fds()
             raise
-        self._exited = self._detached = False
-        # After exit, the number of bytes left to read from each stream.
-        self._unread: dict[Kind, int] = {}
+        self._exited = self._detached = self._is_cut = False
+        # Once the output has ended, the number of bytes left to read from each stream.
+        self._unread: dict[Kind, int] | None = None
         self._readable = asyncio.Event()
         self._writing = False
 
@@ -134,14 +145,29 @@ class Session:
             os.close(self._child_fds.pop())
 
     def mark_exited(self) -> None:
-        """Mark the process as exited. Only output that is already buffered will be read."""
+        """Mark the process as exited, which ends the output unless a leftover still holds it."""
         self._exited = True
-        self._unread = {kind: self._buffered_bytes(fd) for kind, fd in self._outputs.items()}
+        if self._is_held_by_leftover():
+            # It may be a filter with the last lines, as after `exec > >(tee log)`.
+            self._linger = asyncio.get_running_loop().call_later(LINGER_S, self._end_output)
+        else:
+            self._end_output()
         self._release_terminal()
         self._readable.set()
         self._writable.set()
         if self._detached:
             self.close()
+
+    def _is_held_by_leftover(self) -> bool:
+        if not self._has_leftovers or self.terminal or self._child_fds:
+            return False
+        return any(map(_has_writer, self._outputs.values()))
+
+    def _end_output(self) -> None:
+        """Read only the output that is already buffered from now on."""
+        self._is_cut = self._is_held_by_leftover()
+        self._unread = {kind: self._buffered_bytes(fd) for kind, fd in self._outputs.items()}
+        self._readable.set()
 
     def _buffered_bytes(self, fd: int) -> int:
         """Return the bytes buffered in a pipe, or an upper bound for a terminal."""
@@ -158,6 +184,8 @@ class Session:
         """Close the agent's ends of the streams and notify the listeners. Idempotent."""
         if not self.closed.done():
             self.closed.set_result(None)
+        if self._linger is not None:
+            self._linger.cancel()
         while self._listeners:
             self._listeners.pop().ended()
         self._close_input()
@@ -174,34 +202,38 @@ class Session:
     # ---- Output --------------------------------------------------------------------
 
     async def pieces(self) -> AsyncGenerator[tuple[Kind, bytes]]:
-        """Yield output chunks until the process exits, passing each to the listeners first.
+        """Yield output chunks until the output ends, passing each to the listeners first.
 
         Only one reader may iterate at a time.
         """
         while True:
             found = False
             for kind, fd in list(self._outputs.items()):
-                # Anything written after the exit comes from outside the container.
-                limit = self._unread[kind] if self._exited else CHUNK_BYTES
+                limit = CHUNK_BYTES if self._unread is None else self._unread[kind]
                 data = _read(fd, limit)
                 if data is None:
                     continue
                 found = True
-                if self._exited:
+                if self._unread is not None:
                     self._unread[kind] -= len(data)
                 if not data:
                     os.close(self._outputs.pop(kind))
                     continue
-                for listener in list(self._listeners):
-                    listener.on_output(kind, data)
-                yield kind, data
+                yield self._publish(kind, data)
             if found:
                 # Yield to the event loop, because a fast reader may never block.
                 await asyncio.sleep(0)
                 continue
-            if self._exited:
+            if self._unread is not None or (self._exited and not self._outputs):
                 break
             await self._wait_readable()
+        if self._is_cut:
+            yield self._publish(Kind.STDERR, DISCARDING)
+
+    def _publish(self, kind: Kind, data: bytes) -> tuple[Kind, bytes]:
+        for listener in list(self._listeners):
+            listener.on_output(kind, data)
+        return kind, data
 
     @contextlib.contextmanager
     def subscribe(self, listener: Listener) -> Iterator[None]:

@@ -127,9 +127,20 @@ def test_program_left_by_exec_survives_its_own_output(cluster):
     cluster.cli("run", "-d", "--chdir", str(top), "sleep 600")
     until(lambda: cluster.cli("exec", "1", "mkfifo go").code == 0, LIMIT_S)
     late = "cat go; seq 99999 && seq 99999 >&2 && touch survived"
-    assert cluster.cli("exec", "1", f"nohup sh -c '{late}' & echo own").out == b"own\n"
+    ended = cluster.cli("exec", "1", f"nohup sh -c '{late}' & echo own")
+    assert (ended.code, ended.out, "is discarded" in ended.err) == (0, b"own\n", True)
     (top / "go").write_text("")
     until((top / "survived").exists, LIMIT_S)
+
+
+def test_exec_delivers_the_output_of_a_background_filter_or_says_that_it_could_not(cluster):
+    cluster.cli("run", "-d", "sleep 600")
+    until(lambda: cluster.cli("exec", "1", "true").code == 0, LIMIT_S)
+
+    ended = cluster.cli("exec", "1", "--", "bash", "-c", "exec > >(sleep 0.2; cat); echo a")
+
+    # A very busy machine may not run the filter within the limit.
+    assert ended.out == b"a\n" or "is discarded" in ended.err
 
 
 def test_chdir_accepts_the_home_and_shows_why_a_missing_directory_ends_the_shell(cluster):

@@ -12,7 +12,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.containers.nested.session import CHUNK_BYTES, MAX_LISTENERS, Kind, Session
+from agent.containers.nested import session as sessions
+from agent.containers.nested.session import CHUNK_BYTES, DISCARDING, MAX_LISTENERS, Kind, Session
 from mesos_py.errors import Conflict, InvalidValue
 
 WITHIN_S = 60
@@ -21,8 +22,8 @@ WITHIN_S = 60
 class Scene:
     """A session and the process's ends of its pipes."""
 
-    def __init__(self) -> None:
-        self.session = Session()
+    def __init__(self, **options) -> None:
+        self.session = Session(**options)
         stdio = self.session.stdio(os.getuid(), os.getgid())
         self.input, self.out, self.err = (
             io.FileIO(path, mode) for path, mode in zip(stdio, ("r", "w", "w"), strict=True)
@@ -94,6 +95,28 @@ async def test_pipe_writes_after_exit_do_not_keep_the_container_session_stream_o
             scene.out.write(b"more")
             assert len(found) < 9
     assert found == [b"last"]
+
+
+async def test_output_of_a_leftover_is_read_until_it_closes_the_pipes(monkeypatch):
+    monkeypatch.setattr(sessions, "LINGER_S", 1000)
+    with contextlib.closing(Scene(has_leftovers=True)) as scene:
+        scene.session.mark_exited()
+        reading = asyncio.create_task(scene.all())
+        await asyncio.sleep(0)
+        scene.out.write(b"late")
+        scene.out.close()
+        scene.err.close()
+
+        assert await reading == [(Kind.STDOUT, b"late")]
+
+
+async def test_leftover_that_keeps_a_pipe_open_is_reported(monkeypatch):
+    monkeypatch.setattr(sessions, "LINGER_S", 0)
+    with contextlib.closing(Scene(has_leftovers=True)) as scene:
+        scene.out.write(b"own")
+        scene.session.mark_exited()
+
+        assert await scene.all() == [(Kind.STDOUT, b"own"), (Kind.STDERR, DISCARDING)]
 
 
 async def test_terminal_writes_after_exit_do_not_keep_the_container_session_stream_open():
