@@ -23,7 +23,8 @@ from mesos_py.base.syscalls import file_mode
 # How long a filter may run after its input has ended.
 LIMIT_S: Final = 30.0
 _AT_THE_LIMIT: Final = (
-    f"{LIMIT_S:g} s after the command had exited; end it or wait for it in the command"
+    f"{LIMIT_S:g} s after the command had exited; wait for it in the command, "
+    "or start it with </dev/null if it is a daemon"
 )
 # Any other leftover is killed when it has been idle for _IDLE_S, or else after _BUSY_S. It may be a
 # filter that was only just forked, or that has already replaced its stdin.

@@ -54,10 +54,23 @@ class _Supervisor:
         while time.monotonic() < deadline_s and self._registry.has_sessions():
             self._handle_signal(_POLL_S)
         self._registry.end_job()
-        # After an ordinary exit, the agent ends what remains, and lets output filters finish first.
         if self._is_stopping:
             host.send(-self._shell, signal.SIGKILL)
+        elif host.send(-self._shell, 0) and not self._await_filters():
+            return code or 1
         return code
+
+    def _await_filters(self) -> bool:
+        """End what the script has left behind, and return whether its output filters finished."""
+        from frameworks.slurm.node.leftovers import Leftovers
+
+        leftovers = Leftovers(self._shell, os.devnull)
+        while leftovers.advance():
+            if signal.sigtimedwait(_STOPS, _POLL_S):
+                leftovers.kill()
+        if leftovers.loss:
+            host.write_all(self._stderr, leftovers.loss.encode())
+        return not leftovers.loss
 
     def _handle_signal(self, timeout_s: float) -> None:
         received = signal.sigtimedwait(_AWAITED, timeout_s)

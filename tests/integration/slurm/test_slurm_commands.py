@@ -42,6 +42,26 @@ def test_background_filter_of_a_script_finishes(shell):
     assert shell("sbatch -W -o out job.sh >&2; cat out", script) == ["3", "2", "1"]
 
 
+def test_job_that_is_cancelled_while_its_filter_runs_names_the_filter_in_its_output(shell):
+    script = """
+    exec > >(while kill -0 $$; do sleep 0.05; done 2>/dev/null; touch alone; exec sleep 600)
+    """
+    code = """
+    id=$(sbatch --parsable -o out job.sh); await 'ls alone'; scancel $id
+    await 'squeue -hj $id -t all -o %T | grep CANCELLED'; await 'grep killed out'; cat out
+    """
+
+    assert "when the stop signal arrived" in shell(code, script)[-1]
+
+
+@pytest.mark.extended
+def test_job_whose_filter_never_ends_fails_and_names_the_filter_in_its_output(shell):
+    found = shell("sbatch -W -o out job.sh >&2 || echo $?; cat out", "exec > >(exec sleep 600)")
+
+    assert found[0] == "1"
+    assert found[1].startswith("slurmstepd: error: killed sleep, which still had a pipe")
+
+
 def test_background_filters_of_a_step_finish_on_every_node(shell):
     script = "srun -l bash -c 'exec > >(sleep 1; sort -r); sleep 600 & seq 2'"
 
@@ -60,7 +80,7 @@ def test_step_that_is_stopped_while_its_filter_runs_fails(shell, node):
     """
 
     assert shell("sbatch -W -N2 -o out -e err job.sh >&2; cat out", script) == ["1"]
-    assert "when the step was stopped" in shell("cat err")[0]
+    assert "when the stop signal arrived" in shell("cat err")[0]
 
 
 @pytest.mark.parametrize("nodes", [1, 2])

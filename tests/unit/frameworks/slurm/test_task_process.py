@@ -1,6 +1,7 @@
 """When a real task of a step counts as ended, and with which exit code."""
 
 import contextlib
+import os
 import signal
 import subprocess
 from types import SimpleNamespace
@@ -53,6 +54,23 @@ def test_daemon_that_inherits_the_tasks_input_is_killed_without_an_error(start, 
 
     assert (code_of(task), task.loss) == (0, "")
     until(lambda: gone(int((tmp_path / "out").read_text())))
+
+
+def test_detached_daemon_is_killed_only_if_it_keeps_a_filter_waiting(start, tmp_path):
+    task = start(
+        "export SLURM_TASK_PID=$$; exec > >(sort -n); seq 1000; "
+        "setsid sh -c 'echo $$ > holder; exec sleep 600' & "
+        "setsid sh -c 'echo $$ > other; exec sleep 600' > /dev/null & "
+        "until [ -s holder ] && [ -s other ]; do sleep 0.05; done"
+    )
+
+    code = code_of(task)
+    holder, other = (int((tmp_path / name).read_text()) for name in ("holder", "other"))
+    is_spared = not gone(other)
+    os.kill(other, signal.SIGKILL)
+
+    assert (code, (tmp_path / "out").read_text(), is_spared) == (0, EXPECTED, True)
+    until(lambda: gone(holder))
 
 
 def test_filter_that_is_killed_at_the_limit_fails_the_task(start, tmp_path, monkeypatch):
