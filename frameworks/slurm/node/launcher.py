@@ -61,16 +61,16 @@ class _Supervisor:
         return code
 
     def _await_filters(self) -> bool:
-        """End what the script has left behind, and return whether its output filters finished."""
+        """End what the script has left behind, and return whether its output is complete."""
         from frameworks.slurm.node.leftovers import Leftovers
 
         leftovers = Leftovers(self._shell, os.devnull)
         while leftovers.advance():
             if signal.sigtimedwait(_STOPS, _POLL_S):
                 leftovers.kill()
-        if leftovers.loss:
-            host.write_all(self._stderr, leftovers.loss.encode())
-        return not leftovers.loss
+        if leftovers.notice:
+            host.write_all(self._stderr, leftovers.notice.encode())
+        return not leftovers.has_lost_output
 
     def _handle_signal(self, timeout_s: float) -> None:
         received = signal.sigtimedwait(_AWAITED, timeout_s)

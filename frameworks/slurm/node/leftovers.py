@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import signal
+import stat
 import time
+from termios import FIONREAD
 
 from frameworks.slurm.node import host
 from mesos_py.base.output_filters import OutputFilters, describe_kill
-from mesos_py.base.procfs import ZOMBIE, descriptor_of, read_about, stat_fields
+from mesos_py.base.procfs import ZOMBIE, descriptor_of, read_about, sleeps_in, stat_fields
 
 # The search for detached writers reads the descriptors of all processes, so it is done seldom.
 _SEARCH_S = 0.5
@@ -21,11 +24,13 @@ class Leftovers:
     A daemon that has left the group keeps running, unless it holds a filter's input open.
 
     Attributes:
-        loss: A line about the first filter that had to be killed, or "".
+        notice: A line about the first filter that had to be killed, or "".
+        has_lost_output: Whether a killed filter visibly held output. A daemon that has merely
+            inherited a pipe must not fail its job, because that would cancel dependent jobs.
     """
 
     def __init__(self, group: int, own_input: str) -> None:
-        self._group, self.loss = group, ""
+        self._group, self.notice, self.has_lost_output = group, "", False
         self._filters = OutputFilters(self._report, own_input=own_input)
         self._was_empty = self._is_killed = False
         self._search_s = time.monotonic() + _SEARCH_S
@@ -44,6 +49,8 @@ class Leftovers:
         orphans = [pid for pid, parent in members.items() if parent not in members]
         orphans += self._detached_writers(members)
         victims = self._filters.choose_victims(orphans)
+        if any(map(self._filters.is_filter, victims)):
+            self._check_for_loss(members)
         for pid in victims:
             host.send(pid, signal.SIGKILL)
         if len(victims) == len(orphans):
@@ -52,16 +59,20 @@ class Leftovers:
 
     def kill(self) -> None:
         """Kill all members now, including filters."""
-        for pid in filter(self._filters.is_filter, self._members()):
+        self._check_for_loss(members := self._members())
+        for pid in filter(self._filters.is_filter, members):
             self._report(describe_kill(pid, "when the stop signal arrived"))
         self._kill_group()
+
+    def _check_for_loss(self, members: dict[int, int]) -> None:
+        self.has_lost_output |= any(map(_holds_output, filter(self._filters.is_filter, members)))
 
     def _kill_group(self) -> None:
         self._is_killed = True
         host.send(-self._group, signal.SIGKILL)
 
     def _report(self, text: str) -> None:
-        self.loss = self.loss or f"slurmstepd: error: {text}\n"
+        self.notice = self.notice or f"slurmstepd: error: {text}\n"
 
     def _members(self) -> dict[int, int]:
         """Return the live members of the group, each with its parent."""
@@ -88,6 +99,18 @@ class Leftovers:
             and mark in read_about(pid, "environ").split(b"\0")
         ]
         return self._detached
+
+
+def _holds_output(pid: int) -> bool:
+    """Return whether a filter waits for its reader, or has input that it has not read."""
+    if b"pipe_write" in sleeps_in(pid):
+        return True
+    try:
+        pipe = os.open(f"/proc/{pid}/fd/0", os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+    except OSError:
+        return False
+    with open(pipe, "rb", buffering=0):
+        return stat.S_ISFIFO(os.fstat(pipe).st_mode) and any(fcntl.ioctl(pipe, FIONREAD, bytes(4)))
 
 
 def _all_pids() -> list[int]:

@@ -152,8 +152,8 @@ async def _report(
 ) -> None:
     await asyncio.gather(*(_copy(leader, n, pipe, ended) for n, pipe in enumerate(outputs, 1)))
     code = await asyncio.shield(ended)
-    if process.loss:
-        await leader.send("output", (len(outputs), b64encode(process.loss.encode()).decode()))
+    if process.notice:
+        await leader.send("output", (len(outputs), b64encode(process.notice.encode()).decode()))
     is_member = "MESOS_PY_LEADER_PORT" in task and task["MESOS_PY_INSTANCE"] != "0"
     if is_member and (kills := memory.oom_kills(task["MESOS_CONTAINER_ID"])):
         await leader.send("oom", (task["MESOS_PY_INSTANCE"], kills))

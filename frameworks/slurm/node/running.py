@@ -32,7 +32,7 @@ class RunningStep:
         self._ranks: dict[int, TaskProcess] = {}
         self._stand_ins: set[int] = set()
         self._codes: dict[int, int] = {}
-        self._losses = ""
+        self._notices = ""
         self._kill_s, self._is_terminated = math.inf, False
 
     def add(self, rank: int, task: TaskProcess, *, is_stand_in: bool) -> None:
@@ -86,7 +86,7 @@ class RunningStep:
                 continue
             del self._ranks[rank]
             self._codes[rank] = code
-            self._losses += task.loss
+            self._notices += task.notice
             self._kill_after(values.number(self._options, "wait") or math.inf)
             kills = self._options.get("kill-on-bad-exit")
             if code and kills not in (None, "0"):
@@ -105,8 +105,8 @@ class RunningStep:
 
     def report(self) -> None:
         """Print a line for each task that has failed."""
-        if self._losses:
-            sys.stderr.write(self._losses)
+        if self._notices:
+            sys.stderr.write(self._notices)
         for rank, code in sorted(self._codes.items()):
             if code:
                 how = f"Exited with exit code {code}" if code > 0 else signal.strsignal(-code)

@@ -35,9 +35,9 @@ class TaskProcess:
         return self._leftovers is not None
 
     @property
-    def loss(self) -> str:
+    def notice(self) -> str:
         """A line about the output filter that was killed, or "" if there was none."""
-        return self._leftovers.loss if self._leftovers else ""
+        return self._leftovers.notice if self._leftovers else ""
 
     def send(self, number: int) -> bool:
         """Signal the task's process group, and return whether it exists."""
@@ -62,4 +62,6 @@ class TaskProcess:
                 self._leftovers = Leftovers(self._pid, self._input)
         if self._leftovers is None:
             return self._code
-        return None if self._leftovers.advance() else self._code or int(bool(self.loss))
+        if self._leftovers.advance():
+            return None
+        return self._code or int(self._leftovers.has_lost_output)

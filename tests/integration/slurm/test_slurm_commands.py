@@ -56,10 +56,21 @@ def test_job_that_is_cancelled_while_its_filter_runs_names_the_filter_in_its_out
 
 @pytest.mark.extended
 def test_job_whose_filter_never_ends_fails_and_names_the_filter_in_its_output(shell):
-    found = shell("sbatch -W -o out job.sh >&2 || echo $?; cat out", "exec > >(exec sleep 600)")
+    script = "exec > >(exec sleep 600); echo lost"
+
+    found = shell("sbatch -W -o out job.sh >&2 || echo $?; cat out", script)
 
     assert found[0] == "1"
     assert found[1].startswith("slurmstepd: error: killed sleep, which still had a pipe")
+
+
+@pytest.mark.extended
+def test_job_that_leaves_a_monitor_with_a_here_document_succeeds(shell):
+    script = '"$PYTHON" - <<EOF &\nimport time; time.sleep(600)\nEOF'
+
+    (notice,) = shell("sbatch -W -o out job.sh >&2; cat out", script)
+
+    assert notice.endswith("start it with </dev/null if it is a daemon")
 
 
 def test_background_filters_of_a_step_finish_on_every_node(shell):

@@ -46,13 +46,13 @@ def flushing(task):
 def test_task_ends_after_its_output_filter_and_keeps_its_code(start, tmp_path, script):
     task = start(f"{script}; exit 3")
 
-    assert (code_of(task), (tmp_path / "out").read_text(), task.loss) == (3, EXPECTED, "")
+    assert (code_of(task), (tmp_path / "out").read_text(), task.notice) == (3, EXPECTED, "")
 
 
 def test_daemon_that_inherits_the_tasks_input_is_killed_without_an_error(start, tmp_path):
     task = start("exec 3<&0; sleep 600 <&3 & echo $!")
 
-    assert (code_of(task), task.loss) == (0, "")
+    assert (code_of(task), task.notice) == (0, "")
     until(lambda: gone(int((tmp_path / "out").read_text())))
 
 
@@ -73,15 +73,25 @@ def test_detached_daemon_is_killed_only_if_it_keeps_a_filter_waiting(start, tmp_
     until(lambda: gone(holder))
 
 
-def test_filter_that_is_killed_at_the_limit_fails_the_task(start, tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("script", "code"),
+    [
+        pytest.param("exec 3> >(exec sleep 600); echo lost >&3", 1, id="unread-input"),
+        pytest.param("exec 3> >(exec yes > >(exec sleep 600 3<&0 </dev/null))", 1, id="blocked"),
+        pytest.param("exec 3> >(exec sleep 600)", 0, id="idle-with-an-empty-pipe"),
+    ],
+)
+def test_filter_that_is_killed_at_the_limit_fails_the_task_if_it_holds_output(
+    start, tmp_path, monkeypatch, script, code
+):
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr(output_filters, "time", clock)
-    task = flushing(start("exec 3> >(exec sleep 600); echo $!"))
+    task = flushing(start(f"{script}; echo $!"))
     until_asleep(int((tmp_path / "out").read_text()))
     clock.monotonic = lambda: output_filters.LIMIT_S
 
-    assert code_of(task) == 1
-    assert task.loss.startswith("slurmstepd: error: killed sleep, which still had a pipe")
+    assert code_of(task) == code
+    assert "which still had a pipe as its input 30 s after" in task.notice
 
 
 def test_checkpoint_signal_spares_the_filter_of_an_exited_task(start, tmp_path):
