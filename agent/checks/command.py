@@ -19,6 +19,7 @@ from agent.core.tasks.launch import argv_of
 from agent.os_level.processes import MARKER, marked_container
 from agent.os_level.spawn import StartRequest, for_joining
 from mesos_py.base import syscalls
+from mesos_py.base.procfs import all_pids
 from mesos_py.v1 import types_pb2 as pb
 
 # The core enforces the timeout. The warden does so this much later, in case the agent died.
@@ -165,9 +166,7 @@ class CommandProbes:
 
 def kill_orphaned_probes(container_ids: Collection[str]) -> None:
     """Kill probes that were orphaned when both the agent and the warden died."""
-    with os.scandir("/proc") as entries:
-        pids = [int(entry.name) for entry in entries if entry.name.isdigit()]
-    for pid in pids:
+    for pid in all_pids():
         if not _is_probe(pid, container_ids):
             continue
         with contextlib.suppress(OSError):

@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
 from mesos_py.base.consumption import UNMEASURED, Consumption
-from mesos_py.base.procfs import ZOMBIE, read_file, stat_fields
+from mesos_py.base.procfs import ZOMBIE, all_pids, read_file, stat_fields
 
 # Identifies processes that have left their container's session or process group.
 MARKER: Final = b"MESOS_CONTAINER_ID="
@@ -386,12 +386,11 @@ def leads_session(pid: int) -> bool:
 
 def _children_by_search() -> list[int]:
     me = os.getpid()
-    with os.scandir("/proc") as entries:
-        return [int(each.name) for each in entries if _parent(each.name) == me]
+    return [pid for pid in all_pids() if _parent(pid) == me]
 
 
-def _parent(pid: str) -> int | None:
-    fields = stat_fields(pid) if pid.isdigit() else []
+def _parent(pid: int) -> int | None:
+    fields = stat_fields(pid)
     return int(fields[1]) if len(fields) > 1 else None
 
 

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from agent.os_level.processes import marked_container
-from mesos_py.base.procfs import child_pids, read_file, stat_fields, thread_states
+from mesos_py.base.procfs import all_pids, child_pids, read_file, stat_fields, thread_states
 
 # The process states for stopped, traced, zombie and dead. See proc_pid_stat(5).
 _IDLE_STATES: Final = (b"T", b"t", b"Z", b"X")
@@ -46,9 +46,7 @@ class ProcessTable:
     def __init__(self, root: int | None = None) -> None:
         """Read all processes, or only the process `root` and its descendants."""
         if root is None:
-            with os.scandir("/proc") as entries:
-                pids = [int(each.name) for each in entries if each.name.isdigit()]
-            found = list(filter(None, map(_process, pids)))
+            found = list(filter(None, map(_process, all_pids())))
         else:
             found = list(filter(None, [_process(root)]))
             for each in found:

@@ -12,6 +12,12 @@ from typing import Final
 ZOMBIE: Final = b"Z"
 
 
+def all_pids() -> list[int]:
+    """Return the pids of all processes of the host."""
+    with os.scandir("/proc") as entries:
+        return [int(each.name) for each in entries if each.name.isdigit()]
+
+
 def start_ticks(pid: int | str) -> int:
     """Return a process's start time in clock ticks since boot, or 0 if it has exited."""
     fields = stat_fields(pid)

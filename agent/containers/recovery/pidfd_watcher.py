@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from agent.os_level.processes import marked_container
 from mesos_py.base import syscalls
-from mesos_py.base.procfs import start_ticks
+from mesos_py.base.procfs import all_pids, start_ticks
 
 # The kernel tells a process's status only after init has reaped the process. That can take a
 # moment, and the first process of a Docker container may never do it.
@@ -64,7 +64,7 @@ def find_all(work_dir: str) -> dict[str, LiveProcess]:
     """Find a work directory's containers by scanning process environments, as a last resort."""
     found: dict[str, LiveProcess] = {}
     prefix = b"MESOS_DIRECTORY=" + os.fsencode(work_dir) + b"/agents/"
-    for pid in _pids():
+    for pid in all_pids():
         with contextlib.suppress(OSError):
             environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
             if any(each.startswith(prefix) for each in environment):
@@ -167,7 +167,7 @@ class PidfdWatcher:
 def _members(container_id: str, session: int | None) -> list[int]:
     """Return the live pids that are in `session` or carry the container's id."""
     found: list[int] = []
-    for pid in _pids():
+    for pid in all_pids():
         if _belongs(pid, container_id, session):
             found.append(pid)
     return found
@@ -179,11 +179,6 @@ def _belongs(pid: int, container_id: str, session: int | None) -> bool:
     except ProcessLookupError:
         return False
     return (in_session or _is_marked(pid, container_id)) and bool(start_ticks(pid))
-
-
-def _pids() -> list[int]:
-    with os.scandir("/proc") as entries:
-        return [int(entry.name) for entry in entries if entry.name.isdigit()]
 
 
 def _is_marked(pid: int, container_id: str) -> bool:

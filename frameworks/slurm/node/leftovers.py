@@ -12,7 +12,7 @@ from termios import FIONREAD
 
 from frameworks.slurm.node import host
 from mesos_py.base.output_filters import OutputFilters, describe_kill
-from mesos_py.base.procfs import ZOMBIE, descriptor_of, read_about, sleeps_in, stat_fields
+from mesos_py.base.procfs import ZOMBIE, all_pids, descriptor_of, read_about, sleeps_in, stat_fields
 
 # The search for detached writers reads the descriptors of all processes, so it is done seldom.
 _SEARCH_S = 0.5
@@ -77,7 +77,7 @@ class Leftovers:
     def _members(self) -> dict[int, int]:
         """Return the live members of the group, each with its parent."""
         parents: dict[int, int] = {}
-        for pid in _all_pids():
+        for pid in all_pids():
             with contextlib.suppress(ProcessLookupError):
                 fields = stat_fields(pid) if os.getpgid(pid) == self._group else []
                 if fields and fields[0] != ZOMBIE:
@@ -88,7 +88,7 @@ class Leftovers:
         """Return the leader's descendants that have left the group, but write to a filter."""
         if time.monotonic() >= self._search_s:
             self._search_s = time.monotonic() + _SEARCH_S
-            self._detached = [pid for pid in _all_pids() if pid not in members]
+            self._detached = [pid for pid in all_pids() if pid not in members]
         inputs = {descriptor_of(pid, 0) for pid in filter(self._filters.is_filter, members)}
         inputs -= {"", os.devnull}
         mark = f"SLURM_TASK_PID={self._group}".encode()
@@ -111,7 +111,3 @@ def _holds_output(pid: int) -> bool:
         return False
     with open(pipe, "rb", buffering=0):
         return stat.S_ISFIFO(os.fstat(pipe).st_mode) and any(fcntl.ioctl(pipe, FIONREAD, bytes(4)))
-
-
-def _all_pids() -> list[int]:
-    return [int(name) for name in os.listdir("/proc") if name.isdigit()]
