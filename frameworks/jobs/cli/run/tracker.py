@@ -29,6 +29,8 @@ class Task:
     ran: bool = False
     is_live: bool = True
     is_lending: bool = False
+    # The total of the loans whose end has been reported.
+    lent_s: float = 0.0
     state: str = RunState.STARTING
     outage: str = ""
 
@@ -167,11 +169,7 @@ class Tracker:
             task.outage = outage
             text = f"{task.state}: {outage}" if outage else "continues, as its agent has returned"
             yield Say(f"{task.title}: {text}", important="is_unreachable" in row)
-        if ("loan" in row) != task.is_lending:
-            task.is_lending = "loan" in row
-            total = format_duration(row.get("lent_s", 0.0))
-            text = row.get("loan", f"has its CPUs back; lent them for {total} in total")
-            yield Say(_on_host(task, text))
+        yield from _report_loans(task, row)
 
     def _warn(self, task: Task, row: Json, now_s: float) -> Iterator[Say]:
         """Yield a task's new warnings. Tasks on one host often have the same warning."""
@@ -242,6 +240,21 @@ class Tracker:
         if self.result["state"] == "failed" and is_explained:
             return ""
         return f"{self._name}: {self.result['message'] or self.result['state']}"
+
+
+def _report_loans(task: Task, row: Json) -> Iterator[Say]:
+    """Yield the start and the end of a loan of CPUs.
+
+    A short loan can begin and end between two replies, and then only raises the task's total.
+    """
+    lent_s = row.get("lent_s", 0.0)
+    if not task.is_lending and ("loan" in row or lent_s > task.lent_s):
+        task.is_lending = True
+        yield Say(_on_host(task, row.get("loan", "lends its CPUs for short work")))
+    if task.is_lending and "loan" not in row:
+        task.is_lending, task.lent_s = False, max(task.lent_s, lent_s)
+        total = format_duration(task.lent_s)
+        yield Say(_on_host(task, f"has its CPUs back; lent them for {total} in total"))
 
 
 def _give_up(task: Task) -> GiveUp:

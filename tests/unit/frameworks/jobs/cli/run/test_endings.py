@@ -253,19 +253,35 @@ def test_preferred_attribute_that_no_agent_has_causes_a_warning(run):
     assert any(text.startswith("--prefer-same: ") for text in work.submitted.warnings)
 
 
-def test_each_loan_of_cpus_and_its_end_are_reported_once():
+def loan_messages(*changes):
+    """Return what the client says about a running task, given the loan fields of each reply."""
     tracker = Tracker("work", 1, is_together=False)
     reply = {"next": 0, "framework_id": "F", "forgotten": 0, "ended": [], "task_prefix": "w."}
     row = {"task": "1", "index": 0, "agent_id": "A", "host": "a", "ran": True}
     row["run_state"] = "running"
-    lending, back = row | {"loan": "lends its CPUs for bob"}, row | {"lent_s": 75}
+    replies = [reply | {"live": [row | change]} for change in changes]
+    actions = [action for each in replies for action in tracker.apply(each, 0)]
+    return [each.text for each in actions if isinstance(each, Say)]
 
-    rows = row, lending, lending, back, back
-    actions = [each for live in rows for each in tracker.apply(reply | {"live": [live]}, 0)]
 
-    assert [each.text for each in actions if isinstance(each, Say)] == [
+def test_each_loan_of_cpus_and_its_end_are_reported_once():
+    lending, back = {"loan": "lends its CPUs for bob"}, {"lent_s": 75}
+
+    assert loan_messages({}, lending, lending, back, back) == [
         "work: lends its CPUs for bob (on a)",
         "work: has its CPUs back; lent them for 1 min 15 s in total (on a)",
+    ]
+
+
+def test_loan_that_begins_and_ends_between_two_replies_is_reported_once():
+    first, second = {"lent_s": 0.5}, {"lent_s": 2}
+
+    # A restarted master knows no total until it has reconciled the task.
+    assert loan_messages(first, first, {}, first, second) == [
+        "work: lends its CPUs for short work (on a)",
+        "work: has its CPUs back; lent them for 0.5 s in total (on a)",
+        "work: lends its CPUs for short work (on a)",
+        "work: has its CPUs back; lent them for 2.0 s in total (on a)",
     ]
 
 
