@@ -78,7 +78,7 @@ def test_detached_daemon_is_killed_only_if_it_keeps_a_filter_waiting(start, tmp_
     [
         pytest.param("exec 3> >(exec sleep 600); echo lost >&3", 1, id="unread-input"),
         pytest.param("exec 3> >(exec yes > >(exec sleep 600 3<&0 </dev/null))", 1, id="blocked"),
-        pytest.param("exec 3> >(exec sleep 600)", 0, id="idle-with-an-empty-pipe"),
+        pytest.param("true | sleep 600 &", 0, id="background-job-with-an-empty-pipe"),
     ],
 )
 def test_filter_that_is_killed_at_the_limit_fails_the_task_if_it_holds_output(
@@ -86,7 +86,7 @@ def test_filter_that_is_killed_at_the_limit_fails_the_task_if_it_holds_output(
 ):
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr(output_filters, "time", clock)
-    task = flushing(start(f"{script}; echo $!"))
+    task = flushing(start(f"{script}\necho $!"))
     until_asleep(int((tmp_path / "out").read_text()))
     clock.monotonic = lambda: output_filters.LIMIT_S
 
