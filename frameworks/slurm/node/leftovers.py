@@ -16,6 +16,8 @@ from mesos_py.base.procfs import ZOMBIE, all_pids, descriptor_of, read_about, sl
 
 # The search for detached writers reads the descriptors of all processes, so it is done seldom.
 _SEARCH_S = 0.5
+# The position of `sigignore` in `stat_fields`. See proc_pid_stat(5).
+_IGNORED_SIGNALS = 30
 
 
 class Leftovers:
@@ -24,17 +26,22 @@ class Leftovers:
     A daemon that has left the group keeps running, unless it holds a filter's input open.
 
     Attributes:
-        notice: A line about the first filter that had to be killed, or "".
-        has_lost_output: Whether a killed filter visibly held output. A daemon that has merely
+        has_lost_output: Whether a killed filter may have held output. A daemon that has merely
             inherited a pipe must not fail its job, because that would cancel dependent jobs.
     """
 
     def __init__(self, group: int, own_input: str) -> None:
-        self._group, self.notice, self.has_lost_output = group, "", False
+        self._group, self._first_kill, self.has_lost_output = group, "", False
         self._filters = OutputFilters(self._report, own_input=own_input)
         self._was_empty = self._is_killed = False
         self._search_s = time.monotonic() + _SEARCH_S
         self._detached: list[int] = []
+
+    @property
+    def notice(self) -> str:
+        """A line about the first filter that had to be killed, or ""."""
+        verdict = "; this counts as a failure, because output may be missing" * self.has_lost_output
+        return self._first_kill and f"slurmstepd: error: {self._first_kill}{verdict}\n"
 
     def advance(self) -> bool:
         """Kill the processes whose time is up, and return whether any must still be awaited."""
@@ -49,7 +56,9 @@ class Leftovers:
         orphans = [pid for pid, parent in members.items() if parent not in members]
         orphans += self._detached_writers(members)
         victims = self._filters.choose_victims(orphans)
-        if any(map(self._filters.is_filter, victims)):
+        if overdue := list(filter(self._filters.is_filter, victims)):
+            # Most filters read ahead into a buffer, so an empty pipe excuses only a daemon.
+            self.has_lost_output |= not all(map(_is_background_job, overdue))
             self._check_for_loss(members)
         for pid in victims:
             host.send(pid, signal.SIGKILL)
@@ -72,7 +81,7 @@ class Leftovers:
         host.send(-self._group, signal.SIGKILL)
 
     def _report(self, text: str) -> None:
-        self.notice = self.notice or f"slurmstepd: error: {text}\n"
+        self._first_kill = self._first_kill or text
 
     def _members(self) -> dict[int, int]:
         """Return the live members of the group, each with its parent."""
@@ -99,6 +108,15 @@ class Leftovers:
             and mark in read_about(pid, "environ").split(b"\0")
         ]
         return self._detached
+
+
+def _is_background_job(pid: int) -> bool:
+    """Return whether a script started a process with `&`, or the process has just exited.
+
+    POSIX has a shell make such a process ignore SIGINT. Bash does not do that for `>(...)`.
+    """
+    ignored = stat_fields(pid)[_IGNORED_SIGNALS:]
+    return not ignored or bool(int(ignored[0]) & 1 << signal.SIGINT - 1)
 
 
 def _holds_output(pid: int) -> bool:

@@ -20,7 +20,9 @@ def start(tmp_path):
 
         def run(script):
             out = stack.enter_context((tmp_path / "out").open("w"))
-            argv, streams = ["bash", "-c", script], {"stdin": subprocess.PIPE, "stdout": out}
+            # A step resets SIGINT, which the tests ignore if they run in the background.
+            argv = ["env", "--default-signal=INT", "bash", "-c", script]
+            streams = {"stdin": subprocess.PIPE, "stdout": out}
             child = stack.enter_context(
                 subprocess.Popen(argv, cwd=tmp_path, process_group=0, **streams)
             )
@@ -78,6 +80,8 @@ def test_detached_daemon_is_killed_only_if_it_keeps_a_filter_waiting(start, tmp_
     [
         pytest.param("exec 3> >(exec sleep 600); echo lost >&3", 1, id="unread-input"),
         pytest.param("exec 3> >(exec yes > >(exec sleep 600 3<&0 </dev/null))", 1, id="blocked"),
+        pytest.param("exec 3> >(read x; exec sleep 600); echo lost >&3", 1, id="read-ahead"),
+        pytest.param("echo lost | sleep 600 &", 1, id="background-job-with-unread-input"),
         pytest.param("true | sleep 600 &", 0, id="background-job-with-an-empty-pipe"),
     ],
 )
@@ -92,6 +96,20 @@ def test_filter_that_is_killed_at_the_limit_fails_the_task_if_it_holds_output(
 
     assert code_of(task) == code
     assert "which still had a pipe as its input 30 s after" in task.notice
+    assert ("output may be missing" in task.notice) == bool(code)
+
+
+def test_daemon_that_is_killed_while_it_feeds_a_filter_does_not_fail_the_task(
+    start, tmp_path, monkeypatch
+):
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(output_filters, "time", clock)
+    task = flushing(start("exec > >(exec cat); true | sleep 600 & echo $!"))
+    until((tmp_path / "out").read_text)
+    until_asleep(int((tmp_path / "out").read_text()))
+    clock.monotonic = lambda: output_filters.LIMIT_S
+
+    assert (code_of(task), "killed sleep" in task.notice) == (0, True)
 
 
 def test_checkpoint_signal_spares_the_filter_of_an_exited_task(start, tmp_path):
