@@ -229,6 +229,7 @@ def _describe(status: TaskStatus) -> str:
 
 def _on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
     attempts.remove(s, job, attempt)
+    attempt.reported_end_s = status.timestamp
     if attempt.is_revoked and states.is_preempted(status):
         attempt.stopping = ""  # Show the master's message, which names the preemptor.
     reported, status = status, _with_cause(s, attempt, trails.on_end(s, job, attempt, status))

@@ -194,7 +194,8 @@ def describe(attempt: Attempt, state: str) -> dict[str, Any]:
 
 def record_end(s: State, job: Job, attempt: Attempt, state: str, code: int | None) -> None:
     """Add an attempt to the job's recently ended tasks."""
-    job.ended.append(describe(attempt, state) | {"end_time": s.now.wall_s, "exit_code": code})
+    end_s = attempt.end_time_s(s.now.wall_s)
+    job.ended.append(describe(attempt, state) | {"end_time": end_s, "exit_code": code})
     del job.ended[:-MAX_ENDED]
     s.save(job)
 

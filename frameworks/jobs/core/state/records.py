@@ -284,6 +284,8 @@ class Attempt:
     confirmed: bool = field(default=False, init=False)
     # The latest TaskState that the master or agent reported.
     reported: int | None = field(default=None, init=False)
+    # The timestamp of the terminal status, which arrives much later after an outage.
+    reported_end_s: float = field(default=0.0, init=False)
     # Since when the task has been ready without a sign of trouble (see `control.health`).
     ready_since_s: float = field(default=math.inf, init=False)
     # Since when the agent has kept the task running although it is unhealthy.
@@ -338,6 +340,10 @@ class Attempt:
     def counts(self) -> bool:
         """Whether the task is ready and stable, so that it can replace an older instance."""
         return self.proven and self.confirmed and self.ready
+
+    def end_time_s(self, now_s: float) -> float:
+        """Return when the task ended. A time that is impossible comes from a wrong clock."""
+        return self.reported_end_s if self.start_s <= self.reported_end_s <= now_s else now_s
 
 
 @dataclass(eq=False, slots=True)

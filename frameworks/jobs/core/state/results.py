@@ -200,7 +200,8 @@ def _store(
     if state != "succeeded" and cause == "exit":
         cause = attempt.note_cause or cause
     task = attempt.task_id.removeprefix(job.task_prefix)
-    result = Result(task, attempt.host, attempt.start_s, round(s.now.wall_s, 3), state, cause)
+    end_s = round(attempt.end_time_s(s.now.wall_s), 3)
+    result = Result(task, attempt.host, attempt.start_s, end_s, state, cause)
     result.usage, result.gpu_usage = run.usage, run.gpu_usage
     result.agent_id = attempt.agent_id if status.results.files else ""
     result.restarts = run.restarts if is_gang else run.submission.restarts(index)

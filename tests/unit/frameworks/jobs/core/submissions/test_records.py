@@ -4,6 +4,7 @@ import pytest
 
 from frameworks.jobs.client.submissions import _whole_rows
 from frameworks.jobs.core.api.submissions import queries
+from frameworks.jobs.core.state.records import Attempt
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
 
@@ -157,3 +158,30 @@ def test_invalid_submission_is_refused_by_field_and_uses_no_number(world, given,
     with pytest.raises(InvalidValue) as raised:
         world.submit(**given)
     assert (raised.value.field, world.submit()) == (field, 2)
+
+
+@pytest.mark.parametrize(
+    ("command", "fields"),
+    [
+        pytest.param("run_s=20", {}, id="success"),
+        pytest.param("run_s=20 code=1", {}, id="failure"),
+        pytest.param("run_s=20", {"instances": 2, "gang": {}}, id="gang"),
+    ],
+)
+def test_master_outage_does_not_count_as_run_time(world, command, fields):
+    number = world.submit(command, **fields)
+    world.run_for(5)
+
+    world.fail_over(down_s=300)
+    world.finish(number)
+
+    [(start_s, end_s)] = world.column(number, "start_time", "end_time")
+    assert end_s - start_s == pytest.approx(20, abs=1)
+
+
+@pytest.mark.parametrize(("reported_s", "expected_s"), [(50, 200), (150, 150), (250, 200)])
+def test_reported_end_time_counts_only_between_the_launch_and_now(reported_s, expected_s):
+    attempt = Attempt("t", "F", "A", "host", version=1, revision=1, start_s=100)
+    attempt.reported_end_s = reported_s
+
+    assert attempt.end_time_s(now_s=200) == expected_s
