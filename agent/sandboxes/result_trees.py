@@ -34,6 +34,8 @@ _MAX_NAMES: Final = 5
 # Ends the search in a sandbox whose links form a cycle.
 _MAX_LINKED_PATTERNS: Final = 32 * MAX_PATTERNS
 _LOG: Final = re.compile(r"std(out|err)(\.[0-9]+)?")
+# What the launcher of a Slurm job writes at the top of the sandbox for its own use.
+_LAUNCHER_FILE: Final = re.compile(r"slurm_(job|mpi|oom|profile|release|sessions|steps(\.count)?)")
 _CACHE_NAMES: Final = frozenset({"__pycache__", ".cache"})
 # The extended attribute in which an output that arrived as an input has its `_stamp`.
 _STAMP: Final = "user.mesos_py.input"
@@ -103,7 +105,11 @@ class Tree:
                 if only and not may_be_declared:
                     continue
                 role = Role.INPUT if self._kept.is_input(found) else Role.RESULT
-                if not below.matched and (is_in_cache or (is_folder and _is_cache(fd, each.name))):
+                if not below.matched and (
+                    is_in_cache
+                    or (is_folder and _is_cache(fd, each.name))
+                    or (not above and _LAUNCHER_FILE.fullmatch(each.name))
+                ):
                     role = Role.CACHE
                 entry = Entry(fd, parts, found, role, below.matched, beyond=beyond)
                 is_wanted = is_folder and (role is not Role.CACHE or may_be_declared)

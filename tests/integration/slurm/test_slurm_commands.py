@@ -36,6 +36,15 @@ def test_script_gets_its_arguments_and_environment_and_returns_its_code(shell):
     assert shell(code, script) == ["7", "hello a b", r"$'\377'", "unset", "job.sh|FAILED|7:0"]
 
 
+def test_job_status_names_only_the_files_that_the_script_left(shell, cluster):
+    script = 'srun true; touch "$MESOS_SANDBOX/slurm_notes"'
+    (number,) = shell("sbatch --parsable -W -N2 job.sh", script)
+
+    ended = cluster.cli("job", "status", number)
+
+    assert "left 1 file (0 bytes): slurm_notes;" in ended.err, ended
+
+
 def test_background_filter_of_a_script_finishes(shell):
     script = "exec > >(sleep 1; sort -r); seq 3"
 
