@@ -222,8 +222,10 @@ def test_run_executes_all_instances_even_if_they_exceed_cluster_capacity(cluster
 
 def running(cluster: Local, tmp_path: Path, *options: str) -> tuple[subprocess.Popen[bytes], int]:
     """Start a run; return it and the pid of a grandchild of the task's shell."""
-    command = f"sh -c 'sleep 600 & echo $! > {tmp_path}/pid; wait'"
+    command = f"sh -c 'sleep 600 & echo $! > {tmp_path}/pid; echo up; wait'"
     process = cluster.start("run", *options, command)
+    # The task can run before the client has learned of it.
+    assert process.stdout.readline() == b"up\n"
     return process, pid_in(tmp_path / "pid")
 
 

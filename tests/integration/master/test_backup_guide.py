@@ -94,6 +94,8 @@ def test_agent_from_a_restored_copy_does_not_freeze_production(tmp_path):
         cluster.restart_master()
         until(lambda: "suspect registry" in cluster.master.log, LIMIT_S)
         cluster.restart_master()
+        # If the kill came before the suspicion was stored, the spare agent has to raise it again.
+        until(lambda: cluster.master.log.count("suspect registry") >= 2, LIMIT_S)
         own.resume()
         until(lambda: "no longer suspect" in cluster.master.log, LIMIT_S)
         assert run(cluster, "mesos-py run echo launched") == "launched\n"
