@@ -103,7 +103,9 @@ def main(argv: Sequence[str]) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join()
+        # Any thread can receive SIGTERM, but its handler runs only when this one wakes up.
+        while thread.is_alive():
+            thread.join(_PAUSE_S)
 
 
 if __name__ == "__main__":
