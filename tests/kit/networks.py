@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 
 from pyroute2 import IPRoute
 
-from agent.isolation.network import namespaces
+from agent.isolation.network import links, namespaces
 
 T = TypeVar("T")
 
@@ -115,8 +115,9 @@ def add_device(name: str, alias: str | None = None, kind: str = "ifb") -> None:
 
 
 @in_own_thread
+@links.repeated_if_interrupted
 def device_names() -> set[str]:
-    with IPRoute() as route:
+    with links.netlink_errors("list the devices"), IPRoute() as route:
         return {each.get_attr("IFLA_IFNAME") for each in route.get_links()}
 
 

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from socket import AF_INET
 from typing import Any, Final
 
 from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
+from pyroute2.netlink.exceptions import NetlinkDumpInterrupted, NetlinkError
 from pyroute2.netlink.rtnl import TC_H_ROOT
 
 from agent.isolation.network import names, namespaces
@@ -31,6 +32,7 @@ _AT_INGRESS: Final = 0xFFFFFFF1
 _MIN_BURST: Final = 64 * 1024
 _BURST_S: Final = 0.02
 _QUEUE: Final = "50ms"
+_MAX_LISTINGS: Final = 50
 
 
 @dataclass(frozen=True)
@@ -49,10 +51,30 @@ def netlink_errors(action: str) -> Iterator[None]:
     """Convert a NetlinkError to an OSError that names the attempted action."""
     try:
         yield
+    except NetlinkDumpInterrupted as error:
+        raise InterruptedError(errno.EINTR, f"{action}: the list keeps changing") from error
     except NetlinkError as error:
         raise OSError(error.code, f"{action}: {os.strerror(error.code)}") from error
 
 
+def repeated_if_interrupted[**P, T](work: Callable[P, T]) -> Callable[P, T]:
+    """Decorate an idempotent function that lists kernel objects within `netlink_errors`.
+
+    The kernel marks a list as inconsistent if it changes while it is read, as when Docker starts a
+    container. The reader must then begin again.
+    """
+
+    @functools.wraps(work)
+    def run(*args: P.args, **kwargs: P.kwargs) -> T:
+        for _ in range(_MAX_LISTINGS - 1):
+            with contextlib.suppress(InterruptedError):
+                return work(*args, **kwargs)
+        return work(*args, **kwargs)
+
+    return run
+
+
+@repeated_if_interrupted
 def devices() -> list[Device]:
     with netlink_errors("list the network devices"), IPRoute() as route:
         return [_device(each) for each in route.get_links()]
@@ -63,6 +85,7 @@ def find(name: str) -> Device | None:
         return _find(route, name)
 
 
+@repeated_if_interrupted
 def addresses() -> list[tuple[str, IPv4Interface]]:
     """Return (device name, address) for all IPv4 addresses in the current namespace."""
     with netlink_errors("list the addresses"), IPRoute() as route:
@@ -79,6 +102,7 @@ def addresses() -> list[tuple[str, IPv4Interface]]:
 # ---- The bridge -----------------------------------------------------------------------
 
 
+@repeated_if_interrupted
 def make_bridge(name: str, alias: str, gateway: IPv4Address, network: IPv4Network) -> None:
     """Create the bridge with its address and alias, or complete a partial setup."""
     with netlink_errors(f"create the bridge {name}"), IPRoute() as route:

@@ -22,7 +22,7 @@ from pyroute2.netlink.nfnetlink.nfctsocket import NFCTAttrTuple, NFCTSocket
 from pyroute2.nftables.main import NFTables
 
 from agent.isolation.network import nftables, rules
-from agent.isolation.network.links import netlink_errors
+from agent.isolation.network.links import netlink_errors, repeated_if_interrupted
 from agent.isolation.network.rules import Entry
 
 # Maximum map elements per batch, limited by the netlink socket buffer.
@@ -52,6 +52,7 @@ class Nat:
         """Delete the table if it exists."""
         self._send("remove the table", nftables.drop_table(self._table))
 
+    @repeated_if_interrupted
     def ports(self) -> list[Entry]:
         """Return the current port mappings, or [] if the table does not exist."""
         request, kind = rules.all_elements(self._table)
@@ -92,6 +93,7 @@ def send(action: str, messages: Sequence[Any]) -> None:
         netlink.nlm_request_batch(nftables.batch(messages))
 
 
+@repeated_if_interrupted
 def tables() -> list[str]:
     """Return the names of the host's IPv4 tables."""
     with netlink_errors("list the tables of nftables"), _netlink() as netlink:
@@ -99,6 +101,7 @@ def tables() -> list[str]:
         return [each.get_attr("NFTA_TABLE_NAME") for each in found]
 
 
+@repeated_if_interrupted
 def chains(table: str) -> list[str]:
     """Return the names of a table's chains, or [] if the table does not exist."""
     with netlink_errors(f"list the chains of {table}"), _netlink() as netlink:

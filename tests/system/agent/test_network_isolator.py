@@ -8,9 +8,10 @@ import subprocess
 
 import pytest
 from pyroute2 import IPRoute
+from pyroute2.netlink.exceptions import NetlinkDumpInterrupted
 
 from agent.isolation.base import Container, Preparation
-from agent.isolation.network import links, names
+from agent.isolation.network import links, names, namespaces
 from agent.isolation.network.nat import Nat
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -327,3 +328,31 @@ def test_rx_and_tx_counters_use_the_containers_point_of_view(here):
     assert used["net_rx_bytes"] > used["net_tx_bytes"] > 20 * 40
     assert network.usage("c1") == {}
     network.close()
+
+
+def interrupt_listings(monkeypatch, count):
+    """Make the next listings of the devices fail, as they do if a device changes meanwhile."""
+    left = iter(range(count))
+
+    class InterruptedRoute(IPRoute):
+        def get_links(self):
+            if next(left, None) is not None:
+                raise NetlinkDumpInterrupted
+            return self.link("dump")
+
+    monkeypatch.setattr(links, "IPRoute", InterruptedRoute)
+
+
+@pytest.mark.parametrize("listing", [links.devices, links.addresses])
+def test_listing_that_the_kernel_interrupts_is_repeated(here, monkeypatch, listing):
+    expected = namespaces.in_thread(listing)
+    interrupt_listings(monkeypatch, 3)
+
+    assert namespaces.in_thread(listing) == expected != []
+
+
+def test_listing_that_is_always_interrupted_fails_with_the_cause(here, monkeypatch):
+    interrupt_listings(monkeypatch, 1000)
+
+    with pytest.raises(OSError, match="list the network devices: the list keeps changing"):
+        namespaces.in_thread(links.devices)
