@@ -78,7 +78,9 @@ def queued_note(known: RunTasks) -> str:
     """Say how many tasks of runs have yet to launch, or return "" if there are none."""
     if not known.queued:
         return ""
-    counts = " and ".join(f"{count} {state}" for state, count in known.queued.items())
+    # The server's order changes with a restart. This one puts "waiting" before "held".
+    queued = sorted(known.queued.items(), reverse=True)
+    counts = " and ".join(f"{count} {state}" for state, count in queued)
     verb = "index has" if sum(known.queued.values()) == 1 else "indices have"
     return f"{counts} {verb} no task yet; see `mesos-py queue`"
 
