@@ -2535,6 +2535,7 @@ class TaskInfo(_message.Message):
     OUTPUTS_FIELD_NUMBER: _builtins.int
     KEEP_RESULTS_FIELD_NUMBER: _builtins.int
     OUTPUTS_FROM_FIELD_NUMBER: _builtins.int
+    VENV_VERSIONS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     data: _builtins.bytes
     short: _builtins.bool
@@ -2600,6 +2601,10 @@ class TaskInfo(_message.Message):
         list has an earlier attempt, the other entries supply no path that `outputs` selects.
         """
 
+    @_builtins.property
+    def venv_versions(self) -> Global___VenvVersions:
+        """With `venv`: the versions that an earlier task has reported, which this task must get too."""
+
     def __init__(
         self,
         *,
@@ -2627,10 +2632,11 @@ class TaskInfo(_message.Message):
         outputs: _abc.Iterable[_builtins.str] | None = ...,
         keep_results: _builtins.bool = ...,
         outputs_from: _abc.Iterable[Global___OutputSource] | None = ...,
+        venv_versions: Global___VenvVersions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "task_id", b"task_id", "templates", b"templates", "venv_versions", b"venv_versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "keep_results", b"keep_results", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "outputs", b"outputs", "outputs_from", b"outputs_from", "resources", b"resources", "revocation_cost", b"revocation_cost", "setup", b"setup", "short", b"short", "sidecars", b"sidecars", "task_id", b"task_id", "templates", b"templates", "venv", b"venv"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "agent_id", b"agent_id", "check", b"check", "command", b"command", "container", b"container", "data", b"data", "discovery", b"discovery", "executor", b"executor", "health_check", b"health_check", "keep_results", b"keep_results", "kill_policy", b"kill_policy", "labels", b"labels", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "outputs", b"outputs", "outputs_from", b"outputs_from", "resources", b"resources", "revocation_cost", b"revocation_cost", "setup", b"setup", "short", b"short", "sidecars", b"sidecars", "task_id", b"task_id", "templates", b"templates", "venv", b"venv", "venv_versions", b"venv_versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -2646,6 +2652,36 @@ class TaskInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__short) -> _WhichOneofReturnType__short | None: ...
 
 Global___TaskInfo: _TypeAlias = TaskInfo  # noqa: Y015
+
+@_typing.final
+class VenvVersions(_message.Message):
+    """What is installed in a task's virtual environment."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PYTHON_FIELD_NUMBER: _builtins.int
+    PACKAGES_FIELD_NUMBER: _builtins.int
+    python: _builtins.str
+    """Such as "3.13.2". As a requirement, only the first two numbers count."""
+    @_builtins.property
+    def packages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Sorted requirements without credentials, such as "numpy==2.1.0" or "a @ git+URL@COMMIT". The
+        packages that are built from the sandbox's own files are left out.
+        """
+
+    def __init__(
+        self,
+        *,
+        python: _builtins.str = ...,
+        packages: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["packages", b"packages", "python", b"python"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VenvVersions: _TypeAlias = VenvVersions  # noqa: Y015
 
 @_typing.final
 class OutputSource(_message.Message):
@@ -3379,6 +3415,7 @@ class TaskStatus(_message.Message):
     MISSING_OUTPUTS_FIELD_NUMBER: _builtins.int
     FAILED_PROBES_FIELD_NUMBER: _builtins.int
     SIDECAR_DOWN_FIELD_NUMBER: _builtins.int
+    VENV_VERSIONS_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -3459,6 +3496,10 @@ class TaskStatus(_message.Message):
     def missing_outputs(self) -> Global___MissingOutputs:
         """With `not_on_agent`: the outputs for lack of which the task did not start."""
 
+    @_builtins.property
+    def venv_versions(self) -> Global___VenvVersions:
+        """Set once the environment is built, for a task that has `venv` but no `venv_versions`."""
+
     def __init__(
         self,
         *,
@@ -3496,10 +3537,11 @@ class TaskStatus(_message.Message):
         missing_outputs: Global___MissingOutputs | None = ...,
         failed_probes: _builtins.int | None = ...,
         sidecar_down: _builtins.bool | None = ...,
+        venv_versions: Global___VenvVersions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "venv_versions", b"venv_versions", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "venv_versions", b"venv_versions", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__agent_unfit: _TypeAlias = _typing.Literal["agent_unfit"]  # noqa: Y015
     _WhichOneofArgType__agent_unfit: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit"]  # noqa: Y015
