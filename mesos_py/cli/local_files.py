@@ -63,7 +63,7 @@ def _ignored_hint(project: Path, options: dict[str, Any]) -> str:
     for word in filter(_is_file, _words(options)):
         path = Path(os.path.abspath(word))  # noqa: PTH100
         inside = [each for each in (path, *path.parents) if project in each.parents]
-        if sent.isdisjoint(inside) and any(map(is_ignored, inside)):
+        if sent.isdisjoint(inside) and any(map(is_ignored, reversed(inside))):
             return f"--project leaves out {word!r}; to send it, add --upload {shlex.quote(word)}"
     return ""
 

@@ -57,6 +57,7 @@ def uploaded(
     durable: bool = False,
     project: Path | None = None,
     outputs: Sequence[str] = (),
+    mounted: Sequence[str] = (),
 ) -> Iterator[list[str]]:
     """Upload `paths` and a project, and yield a list with the upload's URI, if there are files.
 
@@ -83,6 +84,7 @@ def uploaded(
             durable=durable,
             project=project,
             outputs=outputs,
+            mounted=mounted,
         )
         with contextlib.nullcontext() if quiet else progress_display(say) as progress:
             upload.open(progress)

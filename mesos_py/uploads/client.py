@@ -58,8 +58,10 @@ class Upload:
             master later refuses the upload. Defaults to logging.
         durable: Store the upload on every running master's disk, for a job submitted next.
         project: A folder whose contents are sent too, without `.git`, virtual environments and
-            what `.gitignore` names.
+            what Git ignores.
         outputs: The tasks' output patterns. The project's files that match are not sent.
+        mounted: The sandbox paths at which the tasks have mounts. The project's files there are not
+            sent.
 
     Attributes:
         size: The size of the archive in bytes. Set by `open`.
@@ -78,6 +80,7 @@ class Upload:
         durable: bool = False,
         project: str | os.PathLike[str] | None = None,
         outputs: Sequence[str] = (),
+        mounted: Sequence[str] = (),
     ) -> None:
         for field, value in (("paths", paths), ("exclude", exclude), ("outputs", outputs)):
             if isinstance(value, str | os.PathLike):
@@ -90,7 +93,7 @@ class Upload:
             from mesos_py.uploads import projects
 
             projects.check(projects.FIELD, root := Path(project), installs=False)
-            ignored = projects.Ignored(root, outputs, self._note)
+            ignored = projects.Ignored(root, outputs, self._note, mounted)
             self._sources = [projects.in_place(root, each) for each in self._sources]
             self._sources.insert(0, packing.Source(str(root), PurePosixPath(), ignored))
         self._client = OperatorClient(

@@ -227,8 +227,8 @@ def _describe(path: str, name: PurePosixPath, found: os.stat_result) -> tarfile.
         info.type, info.linkname = tarfile.SYMTYPE, Path(path).readlink().as_posix()
         if _may_escape(name, PurePosixPath(info.linkname)):
             reason = (
-                f"links to {info.linkname!r}, outside the sandbox; replace it, or exclude it with "
-                f"--upload-exclude or, in a project, with the line '/{name}' in .gitignore"
+                f"links to {info.linkname!r}, outside the sandbox; replace it, exclude it with "
+                f"--upload-exclude or, in a project, link the agents' copy with --volume PATH:{name}"
             )
             raise InvalidValue(FIELD, path, reason)
     else:
