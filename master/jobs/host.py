@@ -86,7 +86,7 @@ def realm_for(guard: Guard, method: str) -> Realm:
 
 def _may_repeat(request: Request) -> bool:
     """Return whether a request may run a job again whose uploads the master no longer keeps."""
-    return request.method == "POST" and request.path.endswith(("requeue", "start"))
+    return request.method == "POST" and request.path.endswith(("requeue", "start", "rerun"))
 
 
 class JobHost:

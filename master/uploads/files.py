@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import math
 import os
 import shutil
 import tempfile
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Final
@@ -29,7 +31,7 @@ class UploadFile:
     received: int = 0
     path: Path | None = None
     hash: hashlib._Hash = field(default_factory=hashlib.sha256)
-    leased_until_s: float = 0.0
+    leased_until_s: float = -math.inf
     # If not None, the upload is protected from deletion because a job may need it. The protection
     # ends when the registry, read after this time, shows that no job uses the upload.
     pinned_until_s: float | None = None
@@ -47,6 +49,24 @@ class UploadFile:
         size = path.stat().st_size
         with path.open("rb", buffering=0) as file:
             return cls(file, size, size, path, pinned_until_s=0.0)
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether the upload is complete, and in a file that survives a restart."""
+        return self.path is not None and self.path.suffix != PARTIAL
+
+    def mark_used(self) -> None:
+        """Note in the file's time that a job needs the upload, so that a restart does not forget."""
+        if self.path is not None:
+            with contextlib.suppress(OSError):
+                os.utime(self.path)
+
+    def idle_s(self) -> float:
+        """Return the time since `mark_used`, or 0 if that is unknown."""
+        with contextlib.suppress(OSError):
+            if self.path is not None:
+                return max(0.0, time.time() - self.path.stat().st_mtime)
+        return 0.0
 
     def open(self) -> IO[bytes]:
         """Open the upload for `os.pread`. The file stays readable if the upload is deleted."""

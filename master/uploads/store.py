@@ -1,7 +1,8 @@
 """The upload store.
 
 Most uploads are temporary, and clients send them again after a failover. The uploads of stored jobs
-are durable. They stay pinned (protected from deletion) while the registry refers to them.
+are durable. They stay pinned (protected from deletion) while the registry refers to them. After
+that, they stay for as long as a run's results do, unless new uploads need the space.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ from mesos_py.v1.transfer_pb2 import PutUploadRequest, UploadChunk
 # KEEP_S, the upload is deleted.
 LEASE_S: Final = 60.0
 KEEP_S: Final = 3600.0
+# A job's upload is the code that made its results, which agents keep for this long by default.
+KEEP_STORED_S: Final = 30 * 86_400.0
 # How long a new durable upload is protected from deletion, so that the client can submit its job.
 # The period is longer than a leader election.
 PIN_S: Final = 180.0
@@ -113,6 +116,7 @@ class UploadStore:
             upload.leased_until_s = now_s + LEASE_S
             if request.durable:
                 upload.pinned_until_s = now_s + PIN_S
+                upload.mark_used()
                 if upload.path is None and self._directory is not None:
                     upload.move_to(path_of(self._directory, request.user, request.digest))
             completed = self._receive(key, request)
@@ -143,9 +147,10 @@ class UploadStore:
         for key, upload in self._uploads.items():
             if key in keys:
                 upload.pinned_until_s = max(upload.pinned_until_s or 0.0, read_s)
+                upload.mark_used()
             elif upload.pinned_until_s is not None and upload.pinned_until_s < read_s:
                 upload.pinned_until_s = None
-                upload.leased_until_s = max(upload.leased_until_s, read_s)
+                upload.leased_until_s = max(upload.leased_until_s, read_s - upload.idle_s())
 
     def read(self, user: str, digest: str, offset: int, length: int) -> UploadChunk:
         """Read a chunk of an upload. Raises NotFound or OSError.
@@ -187,9 +192,9 @@ class UploadStore:
         return files
 
     def expire(self, now_s: float) -> None:
-        """Delete the unpinned uploads whose lease ended KEEP_S ago."""
+        """Delete the unpinned uploads whose lease ended KEEP_S or KEEP_STORED_S ago."""
         for key, upload in list(self._uploads.items()):
-            if _needed_until_s(upload) + KEEP_S <= now_s:
+            if _needed_until_s(upload) + (KEEP_STORED_S if upload.is_stored else KEEP_S) <= now_s:
                 self._remove(key)
 
     def _find(self, key: _Key) -> UploadFile | None:

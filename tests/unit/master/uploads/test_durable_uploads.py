@@ -5,6 +5,8 @@ import contextlib
 import errno
 import hashlib
 import os
+import time
+import os
 from unittest import mock
 
 import psutil
@@ -14,13 +16,13 @@ from master.uploads import pins
 from master.uploads import store as store_module
 from master.uploads.flags import UploadFlags
 from master.uploads.service import UploadService
-from master.uploads.store import KEEP_S, PIN_S, UploadStore
+from master.uploads.store import KEEP_STORED_S, PIN_S, UploadStore
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.v1.transfer_pb2 import PutUploadRequest
 
 A, B = b"a" * 100, b"b" * 100
 DIGEST = hashlib.sha256(A).hexdigest()
-LATER_S = 10 * KEEP_S
+LATER_S = 10 * KEEP_STORED_S
 
 
 @pytest.fixture
@@ -79,10 +81,25 @@ def test_upload_is_deleted_an_hour_after_its_users_last_job(start, tmp_path):
     store = start()
     store.put(request(A), 0)
     store.pin([("bob", DIGEST)], LATER_S)
-    store.expire(LATER_S + KEEP_S - 1)
+    store.expire(LATER_S + KEEP_STORED_S - 3600)
     assert not store.is_empty()
-    store.expire(LATER_S + KEEP_S)
+    store.expire(LATER_S + KEEP_STORED_S)
     assert not list(tmp_path.glob("uploads/*"))
+
+
+@pytest.mark.parametrize("is_used_again", [False, True])
+def test_restart_remembers_when_a_job_last_used_an_upload(start, tmp_path, is_used_again):
+    start().put(request(A), 0)
+    [path] = tmp_path.glob("uploads/*")
+    os.utime(path, (time.time() - 20 * 86_400,) * 2)
+    if is_used_again:
+        start().pin([("ann", DIGEST)], 1)
+    store = start()
+    store.pin([], 1)
+    store.expire(9 * 86_400)
+    assert path.exists()
+    store.expire(11 * 86_400)
+    assert path.exists() == is_used_again
 
 
 @pytest.mark.parametrize(
