@@ -56,7 +56,7 @@ class UploadFile:
         return self.path is not None and self.path.suffix != PARTIAL
 
     def mark_used(self) -> None:
-        """Note in the file's time that a job needs the upload, so that a restart does not forget."""
+        """Note that a job needs the upload. The file's time keeps that across a restart."""
         if self.path is not None:
             with contextlib.suppress(OSError):
                 os.utime(self.path)

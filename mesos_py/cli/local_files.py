@@ -30,7 +30,12 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
         raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
     words = _words(options)
     # Upload nothing implicitly if a URI or the image may provide the program.
-    if not words or options.get("uris") or (options.get("image") and not paths):
+    if (
+        not words
+        or options.get("here")
+        or options.get("uris")
+        or (options.get("image") and not paths)
+    ):
         return LocalFiles(paths, exclude)
     program = words[0]
     is_local = _is_file(program) and not program.startswith("/")
@@ -52,6 +57,15 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
             option = f"--project or {option}"
         hint = f"{str(name)!r} is a local file that tasks do not get; to send it, add {option}"
     return LocalFiles(paths, exclude, hint)
+
+
+def origin_of(files: LocalFiles, *, is_here: bool) -> dict[str, object] | None:
+    """Return the Git commit of the project, or of the local files that a run uses."""
+    if not (files.project or files.paths or is_here):
+        return None
+    from mesos_py.uploads import git
+
+    return git.origin_of(files.project) if files.project else git.origin_around(Path())
 
 
 def _ignored_hint(project: Path, options: dict[str, Any]) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 from mesos_py.cli.env_option import require_text
@@ -18,13 +17,6 @@ def in_directory(command: CommandInfo, option: str, directory: str) -> None:
     line = ["/bin/sh", "-c", command.value] if command.shell else list(command.arguments)
     command.arguments[:] = ["sh", "-c", CHDIR, "sh", as_path(option, directory), *line]
     command.shell, command.value = False, "/bin/sh"
-
-
-def as_shell_text(words: list[str]) -> str:
-    """Quote a program and its arguments, showing the wrapper of `in_directory` as a plain `cd`."""
-    if words[:4] != ["/bin/sh", "-c", CHDIR, "sh"] or not words[5:]:
-        return shlex.join(words)
-    return f"cd {shlex.quote(words[4])} && {shlex.join(words[5:])}"
 
 
 def as_path(option: str, directory: str) -> str:

@@ -7,6 +7,7 @@ from typing import Final
 
 # Records which run's results a folder holds.
 MARKER: Final = ".mesos-py-results"
+RECORD: Final = "mesos-py-record.json"
 TEMPORARY_PREFIX: Final = ".mesos-py-cp-"
 _BACKUP: Final = re.compile(r".+\.~[0-9]+~", re.DOTALL)
 _MAX_NAME_BYTES: Final = 255
@@ -19,5 +20,9 @@ def backup_name(name: bytes, number: int) -> bytes:
 
 
 def is_added_by_copy(name: str) -> bool:
-    """Return whether a file name is that of a backup, a marker or an unfinished copy."""
-    return name == MARKER or name.startswith(TEMPORARY_PREFIX) or bool(_BACKUP.fullmatch(name))
+    """Return whether a file name is that of a backup, a marker, a record or a partial copy."""
+    return (
+        name in (MARKER, RECORD)
+        or name.startswith(TEMPORARY_PREFIX)
+        or bool(_BACKUP.fullmatch(name))
+    )

@@ -38,7 +38,7 @@ def status_of(folder: Path) -> Status | None:
     if not is_repository(top := enclosing_folders(folder)[-1]):
         return None
     # The user's settings must not hide new files, or the changes in a submodule.
-    shown = "--untracked-files=all", "--ignore-submodules=none", "--ignored=matching"
+    shown = "--untracked-files=normal", "--ignore-submodules=none", "--ignored=matching"
     entries = _git(folder, *_STATUS, *shown, ".")
     ignored = frozenset(top / each[2:] for each in entries if each.startswith("! "))
     if not ignored.isdisjoint((folder, *folder.parents)):
@@ -54,6 +54,17 @@ def origin_of(folder: Path) -> dict[str, object] | None:
     if status is None or not status.commit:
         return None
     return {"commit": status.commit, "changed": status.is_changed}
+
+
+def origin_around(folder: Path) -> dict[str, object] | None:
+    """Like `origin_of`, but for the whole repository of code that is not sent as a project.
+
+    Git does not choose such a run's files, so the run must not depend on Git.
+    """
+    try:
+        return origin_of(enclosing_folders(folder.resolve())[-1])
+    except InvalidValue, OSError:
+        return None
 
 
 def is_tracked(path: Path) -> bool:
@@ -74,4 +85,6 @@ def _git(folder: Path, *words: str) -> list[str]:
         problem = " ".join(os.fsdecode(error.stderr).split())
     else:
         return os.fsdecode(ended.stdout).split("\0")[:-1]
-    raise InvalidValue("project", str(folder), f"is in a Git repository that cannot be read: {problem}")
+    raise InvalidValue(
+        "project", str(folder), f"is in a Git repository that cannot be read: {problem}"
+    )

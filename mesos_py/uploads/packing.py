@@ -228,7 +228,7 @@ def _describe(path: str, name: PurePosixPath, found: os.stat_result) -> tarfile.
         if _may_escape(name, PurePosixPath(info.linkname)):
             reason = (
                 f"links to {info.linkname!r}, outside the sandbox; replace it, exclude it with "
-                f"--upload-exclude or, in a project, link the agents' copy with --volume PATH:{name}"
+                f"--upload-exclude or, in a project, link the agent's copy: --volume PATH:{name}"
             )
             raise InvalidValue(FIELD, path, reason)
     else:

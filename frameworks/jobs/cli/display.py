@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 import click
 
@@ -314,6 +314,13 @@ def show_job(job: Json) -> None:
         ("Job", f"{job['name']} ({job['type']})"),
         ("Number", job["submission"]),
         ("State", state_of(job)),
+        ("Command", job.get("command")),
+        (
+            "Grid",
+            "grid" in job
+            and f"{', '.join(job['grid'])}; see `mesos-py job status {job['submission']}`",
+        ),
+        ("Origin", describe_origin(job.get("git"), job.get("rerun_of", ""))),
         ("Version", f"{job['version']}" + (f" (stable: {stable})" if stable else "")),
         ("Owner", job["owner"]),
         ("Runs as", f"user {job['user']}, role {job['role']}"),
@@ -343,6 +350,12 @@ def show_job(job: Json) -> None:
     first, gpus = (_RUN,) if is_batch else (), count_gpus(job["resources"])
     section("Tasks", job["tasks"], (*first, *with_gpus(_TASKS, gpus)))
     section("Recently ended", job["ended"], (*first, *with_gpus(_ENDED, gpus)))
+
+
+def describe_origin(git: Mapping[str, Any] | None, rerun_of: str) -> str:
+    """Name the commit of a submission's code, and the submission that it repeats."""
+    commit = git and f"commit {git['commit'][:12]}{' with uncommitted changes' * git['changed']}"
+    return ", ".join(each for each in (rerun_of and f"repeats {rerun_of}", commit) if each)
 
 
 def describe_update(job: Json) -> str:

@@ -12,7 +12,7 @@ from frameworks.jobs.cli.connection import complete_name
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import commands as submission_commands
-from frameworks.jobs.cli.submissions import controls, targets
+from frameworks.jobs.cli.submissions import controls, repeating, targets
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.commands.tasks.exec import command as exec_command
@@ -44,7 +44,7 @@ if_version_option: Final = click.option(
     sections={
         "Any job": "apply list status logs start stop delete history exec signal",
         "Services": "endpoints scale restart promote rollback",
-        "Submissions": "submit submissions wait cancel requeue",
+        "Submissions": "submit submissions wait cancel requeue rerun record",
         "Queue": "hold release defer front extend",
         "Job files": "export import",
         "Notifications": "test-channel",
@@ -67,7 +67,7 @@ def command() -> None:
     """
 
 
-for _each in (channels.command, *submission_commands.ALL, *controls.ALL):
+for _each in (channels.command, *submission_commands.ALL, *controls.ALL, *repeating.ALL):
     command.add_command(_each)
 command.add_command(exec_command, "exec")
 command.add_command(logs_command, "logs")

@@ -65,10 +65,13 @@ def request_of(
 class DefinitionCalls(Connection):
     """The part of `JobClient` that `apply` and `submit` share."""
 
+    def _default_user(self) -> str:
+        return self.identity.defaults.user or _user()
+
     def _send(self, post: Callable[..., Json], request: Request, *, dry_run: bool = False) -> Json:
         """Upload a job's files, post its definition, and return the reply with all warnings."""
         own, warnings = self.identity.defaults, list(request.warnings)
-        body = request.body | {"defaults": {"role": own.role or "*", "user": own.user or _user()}}
+        body = request.body | {"defaults": {"role": own.role or "*", "user": self._default_user()}}
         if request.has_files:
             from frameworks.jobs.cli.files.shipping import Shipper
 

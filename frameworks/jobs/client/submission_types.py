@@ -79,6 +79,8 @@ class Record:
     previous_message: str = ""
     # The value of a `RunState`, from which `state` is derived.
     run_state: str = ""
+    # The index's values, if the submission has a grid.
+    parameters: Mapping[str, str] | None = None
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # Fields that a stored pickle lacks get their defaults.
@@ -121,6 +123,13 @@ class Submission:
     results: str = ""
     # The submission or index whose outputs the tasks start with, such as "41" or "41_3".
     outputs_from: str = ""
+    # The first 200 characters of the command, and the values of each parameter of a grid.
+    command: str = ""
+    grid: Mapping[str, Sequence[str]] | None = None
+    # The `commit` that the code came from, and whether the code was `changed` since.
+    git: Mapping[str, Any] | None = None
+    # The submission or index that this one repeats.
+    rerun_of: str = ""
 
     def __setstate__(self, state: tuple[None, dict[str, Any]]) -> None:
         # Fields that a stored pickle lacks get their defaults.

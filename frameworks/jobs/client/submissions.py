@@ -27,10 +27,12 @@ from mesos_py.errors import (
     Unavailable,
 )
 from mesos_py.model.job_calls import AFTER, LONG_POLL_S, MAX_BATCH, error_of
+from mesos_py.model.run_records import read_record
 
 # A selection of indices: one index, an iterable, text such as "2-5,9", or None for all.
 type Indices = Iterable[int] | int | str | None
 
+_SECRET_FIELDS: Final = ("secret_env", "secret_files", "registry_config")
 _MAX_NUMBER: Final = 10**12 - 1
 # Keeps a query below the master's 4 KB limit, with space left for a name filter.
 _NUMBERS_PER_QUERY: Final = 200
@@ -102,6 +104,10 @@ class SubmissionCalls(DefinitionCalls):
         body |= {"name_limit": name_limit, "name_limit_from": name_limit_from}
         if request_id is not None:
             body["request_id"] = request_id
+        if request.has_files:
+            from frameworks.jobs.cli.files import local
+
+            body |= {"git": git} if (git := local.origin_of(body["job"], request.file)) else {}
 
         def post(**given: object) -> Json:
             if given["dry_run"]:
@@ -116,6 +122,33 @@ class SubmissionCalls(DefinitionCalls):
                 body["job"]["env"] = env | self._task_variables
             reply = self._send(post, request, dry_run=dry_run)
         return Receipt(reply.get("number", 0), reply.get("job", ""), _warnings(reply))
+
+    def record(self, number: int, index: int | None = None) -> Json:
+        """Return what made a submission's results, with all its indices or only with `index`."""
+        return read_record(self.request, number, index)
+
+    def rerun(self, number: int, index: int | None = None, *, name: str | None = None) -> Receipt:
+        """Repeat one of your submissions, or one index, as a new submission.
+
+        The new one has the same code, parameters and versions. Once the earlier one's job has been
+        deleted, its secrets are read again from the local environment and files.
+        """
+        path, body = f"/{number}:rerun", dict[str, object](index=index, name=name)
+        try:
+            reply = self._call("POST", path, body=body)
+        except InvalidValue as error:
+            if error.field not in _SECRET_FIELDS:
+                raise
+            reply = self._call("POST", path, body=body | {"secrets": self._secrets_of(number)})
+        return Receipt(reply["number"], reply["job"], _warnings(reply))
+
+    def _secrets_of(self, number: int) -> object:
+        record = self.record(number, 0)
+        # Without logins, anyone can submit a job that names your files as its secrets.
+        if record["user"] != self._default_user():
+            raise Conflict(f"submission {number} has secrets, and runs as {record['user']!r}")
+        job = {key: record[key] for key in (*_SECRET_FIELDS, "image") if key in record}
+        return request_of(job | {"command": "true"}, None, None, is_submission=True).body["secrets"]
 
     @cached_property
     def _task_variables(self) -> dict[str, str]:

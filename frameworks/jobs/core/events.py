@@ -11,6 +11,7 @@ from frameworks.jobs.core.control import (
     gangs,
     health,
     notifications,
+    pins,
     returns,
     runs,
     services,
@@ -66,6 +67,8 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
     job = framework.tasks.get(task_id) or returns.take_back(s, framework, status)
     if job is not None and (digest := status.container_status.image_digest):
         runs.on_image_digest(s, job, job.attempts[task_id], digest)
+    if job is not None and status.venv_versions.python:
+        pins.on_versions(s, job, job.attempts[task_id], status.venv_versions)
     has_run = status.state in (states.TASK_RUNNING, states.TASK_FINISHED)
     if job is not None and (has_run or status.HasField("exit_status")):
         volumes.on_ran(s, job, job.attempts[task_id])

@@ -42,7 +42,8 @@ async def submission(query: Query) -> Json:
         if not reply["submissions"]:
             raise NotFound("submission", number)
         found: Json = reply["submissions"][0]
-        ended = [each for each in found["records"] if "end_time" in each]
+        # A grid lists every index, because nothing else shows its parameters.
+        ended = [each for each in found["records"] if "end_time" in each or "grid" in found]
         return found | {"records": ended, "covered": len(found["records"])}
 
     found = await query.cache.get(query.key("offset", "limit"), fetch)
@@ -61,4 +62,5 @@ async def _list(query: Query, pacer: Pacer, wanted: dict[str, str]) -> Json:
 
 
 def _text(row: Json) -> str:
-    return f"#{row['number']} {row['name']} {row['run_state']} {row.get('owner', row['user'])}"
+    words = row["name"], row["run_state"], row.get("owner", row["user"]), row.get("command", "")
+    return f"#{row['number']} {' '.join(map(str, words))}"

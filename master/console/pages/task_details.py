@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from master.console.pages.sandbox import agent_timeout, read_request
 from master.console.paging import Json, Query
-from mesos_py.cli.workdir_option import as_shell_text
+from mesos_py.model.entry_scripts import as_shell_text
 from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.history_pb2 import TaskDetails

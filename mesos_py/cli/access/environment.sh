@@ -16,8 +16,10 @@ fi
 export SHELL LANG="${LANG:-C.UTF-8}" PROMPT_DIRTRIM="${PROMPT_DIRTRIM:-2}"
 # A tmux server that started elsewhere on the host would run its windows with other GPUs.
 export TMUX_TMPDIR="${TMUX_TMPDIR:-${TMPDIR:-/tmp}}"
-# tmux starts login shells, whose profile replaces PATH. Restore the task's at the first prompt.
+# tmux starts login shells, whose profile replaces PATH, and a .bashrc may activate conda in a
+# project's shell. Restore the task's PATH at the first prompt.
 if [ "$MESOS_PY_KEEP_PATH" ] || [ "$MESOS_SANDBOX" = /mnt/mesos/sandbox ]; then
-    _restore='[ "${_restored-}" ] || ! shopt -q login_shell || PATH=$MESOS_PY_TASK_PATH:$PATH _restored=1'
+    _restore='[ "${_restored-}" ] || { [ -z "${MESOS_PY_NEW_SHELL-}" ] && ! shopt -q login_shell; } ||'
+    _restore="$_restore"' PATH=$MESOS_PY_TASK_PATH:$PATH _restored=1 MESOS_PY_NEW_SHELL='
     export MESOS_PY_TASK_PATH="$PATH" PROMPT_COMMAND="${PROMPT_COMMAND:-$_restore}"
 fi

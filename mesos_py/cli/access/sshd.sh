@@ -29,7 +29,8 @@ export MESOS_PY_DIRECTORY="$PWD"
 {
     (unset TERM PWD OLDPWD SSH_AUTH_SOCK SSH_CLIENT SSH_CONNECTION SSH_TTY SSH_ORIGINAL_COMMAND; export -p)
     # bash reads .bashrc for a remote command only at the first shell level.
-    echo 'export SHLVL=0; cd 2>/dev/null'
+    # In a project, commands start where the task does, and .bashrc must not activate conda.
+    [ "$MESOS_PY_PROJECT" ] && echo 'export SHLVL=1' || echo 'export SHLVL=0; cd 2>/dev/null'
     echo '[ "$SSH_ORIGINAL_COMMAND" ] && exec "$SHELL" -c "$SSH_ORIGINAL_COMMAND"'
     echo 'cd "$MESOS_PY_DIRECTORY" 2>/dev/null'
     printf '%s\n' "$3"

@@ -17,9 +17,10 @@ from mesos_py.cli.copying import markers
 from mesos_py.cli.copying.extractor import Extractor
 from mesos_py.cli.copying.markers import Claim, Guard, Owner
 from mesos_py.cli.copying.operands import Source, target_of
-from mesos_py.cli.copying.placements import Keeping, Mirroring
+from mesos_py.cli.copying.placements import Keeping, Mirroring, install_keeping
 from mesos_py.cli.output import printable
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Refused, Unavailable
+from mesos_py.model.copy_names import TEMPORARY_PREFIX
 from mesos_py.model.output_paths import NOT_WRITTEN, Selection
 from mesos_py.model.sandbox_archive import OUTPUTS, PREFIX, Kind, Record, decode
 from mesos_py.model.task_output import FILES, UNWRITTEN, reuse_response_buffers
@@ -140,6 +141,16 @@ class Copier:
             # After a warning, an absent file may only have been unreadable.
             if self._reasons.total() == warnings:
                 mirror.retire_deleted()
+
+    def add_file(self, path: Path, data: bytes) -> None:
+        """Write a file that describes the copy, and keep a different one as a backup."""
+        temporary = path.with_name(TEMPORARY_PREFIX + os.urandom(8).hex())
+        with contextlib.ExitStack() as stack:
+            parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, parent)
+            stack.callback(temporary.unlink, missing_ok=True)
+            temporary.write_bytes(data)
+            install_keeping(parent, os.fsencode(temporary.name), path, self._on_kept)
 
     def copy_outputs(self, origin: Origin, patterns: Sequence[str], dest: Path) -> None:
         """Write a task's outputs into the folder in which the user works, as the command would.

@@ -17,6 +17,15 @@ from mesos_py.model.copy_names import MARKER
 type OnKept = Callable[[Path, Path, str], None]
 
 
+def install_keeping(parent: int, temporary: bytes, path: Path, on_kept: OnKept) -> None:
+    """Rename `temporary` to `path`, whose folder is `parent`, and report a backup."""
+
+    def report(backup: bytes) -> None:
+        on_kept(path, path.with_name(os.fsdecode(backup)), "had other content")
+
+    backups.install(parent, temporary, os.fsencode(path.name), report)
+
+
 class Keeping(Placement):
     """Keep a backup of each replaced file, and enter no folder that has other results."""
 
@@ -31,12 +40,9 @@ class Keeping(Placement):
 
     @override
     def install(self, parent: int, temporary: bytes, path: Path) -> None:
-        def report(backup: bytes) -> None:
-            self._on_kept(path, path.with_name(os.fsdecode(backup)), "had other content")
-
         # A task's own marker describes a folder on the agent, and must not replace a local one.
         if path.name != MARKER:
-            backups.install(parent, temporary, os.fsencode(path.name), report)
+            install_keeping(parent, temporary, path, self._on_kept)
 
 
 class Mirroring(Keeping):

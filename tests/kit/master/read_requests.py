@@ -72,6 +72,7 @@ def job_reads(subjects):
     queries = {
         RESOLVE_PATH: {"name": subjects.job},
         "/submissions/tasks": {"number": subjects.submission, "explain": ""},
+        "/submissions/record": {"number": subjects.submission},
     }
     for route in READ_PATHS:
         yield route, route.format(name=subjects.job), queries.get(route, {})

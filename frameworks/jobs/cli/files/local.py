@@ -24,6 +24,7 @@ from frameworks.jobs.core.spec.files import (
 from frameworks.jobs.core.spec.volume import parse_volumes
 from frameworks.jobs.protocol import Json
 from mesos_py.errors import InvalidValue
+from mesos_py.model.mount_links import targets_in
 from mesos_py.uploads import packing
 
 # Names that are never packed, because they differ between checkouts of the same commit.
@@ -78,12 +79,27 @@ def _project(
     """Return a project's folder, and a test for the paths to leave out."""
     from mesos_py.uploads import projects
 
-    if job[PROJECT] is True:
-        root = projects.find_root(root.resolve())
+    root = _root_of(job, root)
     projects.check(PROJECT, root, installs=has_venv(job))
     if "image" in job and "venv" not in job:
         warn("with image, the project's packages must be in the image; confirm with venv = false")
-    return root, projects.Ignored(root, parse_outputs(job), warn)
+    return root, projects.Ignored(root, parse_outputs(job), warn, targets_in(job.get("mounts", ())))
+
+
+def _root_of(job: Json, given: Path) -> Path:
+    from mesos_py.uploads import projects
+
+    return projects.find_root(given.resolve()) if job[PROJECT] is True else given
+
+
+def origin_of(job: Json, file: str) -> dict[str, object] | None:
+    """Return the Git commit of a job's project, or else of its job file. Raises InvalidValue."""
+    from mesos_py.uploads import git
+
+    first = parse_entries(job)[0]
+    if first.field == PROJECT:
+        return git.origin_of(_root_of(job, local_path(file, first.source)))
+    return git.origin_around(Path(file).parent)
 
 
 def _walk(

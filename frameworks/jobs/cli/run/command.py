@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from frameworks.jobs.cli.run import projects, sizes, terminals
+from frameworks.jobs.cli.run import defaults, grid, here, projects, sizes, terminals
 from frameworks.jobs.cli.run.command_line import RunCommand
 from frameworks.jobs.cli.run.options import run_options
 from mesos_py.cli.summaries import SUMMARIES
@@ -29,6 +29,7 @@ def command(master: str | None, **options: Any) -> int:
       mesos-py run -n 8 --mem 2GB -- uname -a        # eight instances
       mesos-py run --upload data ./job.sh            # a local script and its data
       mesos-py run --project -- python train.py      # a project and its packages
+      mesos-py run --grid lr=0.1,0.01 ./fit.sh {lr}  # once for each value
       mesos-py run --detach --retry 3 ./train.sh     # in the background
       mesos-py run --image python:3.13 -- python -V  # in a container
       mesos-py run -it --cpus 2                      # an interactive shell
@@ -50,8 +51,11 @@ def command(master: str | None, **options: Any) -> int:
     means that a task never ran or was lost, 5 that input or output is missing, and 124 that
     --timeout or --time-limit expired.
     """
-    from frameworks.jobs.cli.run import submitting
+    from frameworks.jobs.cli.run import fields, submitting
 
+    is_gang = fields.is_together(options) or options["gang"]
+    options |= defaults.of_project(options, has_terminal=options["tty"], is_gang=is_gang)
+    options |= grid.resolved(options) | here.resolved(options)
     terminals.check(options)
     options |= projects.resolved(options) | sizes.gpu_defaults(master, options)
     return submitting.run(master, options, _load_follow)

@@ -13,7 +13,7 @@ from mesos_py.model import argument_size
 
 # Options such as --name and --output are left out, because many programs have them too.
 _RARE_IN_PROGRAMS: Final = frozenset(
-    {"--cpus", "--mem", "--disk", "--gpus", "--instances", "--time-limit", "--detach"}
+    {"--cpus", "--mem", "--disk", "--gpus", "--instances", "--time-limit", "--detach", "--grid"}
 )
 
 

@@ -32,6 +32,8 @@ type Options = Mapping[str, Any]
 # The options whose value is that of a job field. Each has its parameter, its flag and the field.
 _PLAIN: Final = (
     ("instances", "--instances", "instances"),
+    ("grid", "--grid", "grid"),
+    ("parallel", "--parallel", "parallel"),
     ("user", "--user", "user"),
     ("ports", "--ports", "ports"),
     ("priority", "--priority", "priority"),
@@ -194,9 +196,9 @@ def _rlimits(texts: Sequence[str]) -> dict[str, str]:
 
 def _container(options: Options) -> Json:
     if options["image"] is None:
-        for key in ("volumes", "network", "pull", "containerizer", "registry_config"):
+        for key in ("network", "pull", "containerizer", "registry_config"):
             if options[key]:
-                flag = f"--{key.removesuffix('s').replace('_', '-')}"
+                flag = f"--{key.replace('_', '-')}"
                 raise InvalidValue(flag, options[key], "requires --image")
         return {"network": options["own_network"] and "bridge"}
     if options["own_network"]:

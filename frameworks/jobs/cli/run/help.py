@@ -16,6 +16,7 @@ EVERYDAY: Final = {
     "-d, --detach": "Print the run's name and return at once.",
     "--name TEXT": "Name of the run.  [default: the program's]",
     "-n, --instances N": "Run N instances in parallel.",
+    "--grid NAME=A,B": "Run once for each value, which replaces {NAME}.",
     "--cpus N": "CPU cores per instance.  [default: 1]",
     "--mem SIZE": "Memory per instance, such as 8GB.",
     "--gpus [MODEL:]N": "GPUs per instance, such as 2 or a100:2.",
@@ -30,10 +31,10 @@ EVERYDAY: Final = {
 }
 
 SECTIONS: Final = {
-    "Task": "--name --instances --role --user --shell --chdir --env --pipe",
+    "Task": "--name --instances --grid --parallel --role --user --shell --chdir --env --pipe",
     "Resources": "--cpus --mem --disk --gpus --resource --ports --rlimit",
-    "Files and secrets": "--project --upload --upload-exclude --uri --output --from --secret-env "
-    "--secret-file",
+    "Files and secrets": "--project --here --upload --upload-exclude --uri --volume --output "
+    "--from --secret-env --secret-file",
     "This terminal": "--detach --interactive --tty --prefix --failover-timeout --quiet",
     "Queue": "--after --hold --start-at --front --priority --preemptible --pausable",
     "Retries and time": (
@@ -42,7 +43,7 @@ SECTIONS: Final = {
     "Stopping": "--kill-signal --kill-mode --kill-grace --preemption-signal",
     "Notifications": "--notify --notify-on --notify-via",
     "Container and network": (
-        "--image --pull --registry-config --volume --containerizer --network --own-network"
+        "--image --pull --registry-config --containerizer --network --own-network"
     ),
     "Placement": "--host --spread",
     "Gangs": "--gang --together --torch --per-agent --until-leader-exits --same --prefer-same",

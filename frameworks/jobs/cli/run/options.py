@@ -36,6 +36,19 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         help="Number of instances to run in parallel.",
     ),
     click.option(
+        "--grid",
+        multiple=True,
+        metavar="NAME=VALUE,...",
+        help="Run one instance for each combination of values, which replace {NAME} in COMMAND and "
+        "in --env. Repeatable.",
+    ),
+    click.option(
+        "--parallel",
+        type=click.IntRange(1),
+        metavar="N",
+        help="Run at most N instances at once.",
+    ),
+    click.option(
         "--cpus", type=float, default=1, show_default=True, help="CPU cores per instance."
     ),
     click.option(
@@ -104,10 +117,17 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         ),
     ),
     click.option(
-        "--project",
+        "--project/--no-project",
+        default=None,
+        help="Send the current project, without what Git ignores, and install the packages of its "
+        "uv.lock or requirements.txt. --no-project also ignores the project's defaults.  "
+        "[default: if its pyproject.toml has tool.mesos-py]",
+    ),
+    click.option(
+        "--here",
         is_flag=True,
-        help="Send the current project, without what .gitignore names, and install the packages "
-        "of its uv.lock or requirements.txt.",
+        help="Run in the current directory with the current environment, and send no files. The "
+        "agents must have that directory.",
     ),
     click.option(
         "--output",
@@ -142,8 +162,7 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
     role_option,
     priority_option,
     click.option(
-        "--preemptible",
-        is_flag=True,
+        "--preemptible/--no-preemptible",
         help="Let other work preempt the instances, which may then use anything idle. They restart "
         "without using a retry.",
     ),
@@ -208,8 +227,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
         "volumes",
         multiple=True,
         metavar="SOURCE:TARGET[:ro]",
-        help="With --image: mount an agent path, a relative sandbox path or "
-        "volume:NAME. Repeatable.",
+        help="Put a path of the agent into the sandbox, as in /data/imagenet:data. With --image, "
+        "also mount a sandbox path or volume:NAME, anywhere. Repeatable.",
     ),
     click.option(
         "--network",

@@ -8,6 +8,7 @@ from pathlib import Path
 from frameworks.jobs.cli.run.submitting import PROGRAM, Submitted, say, unique_name
 from frameworks.jobs.cli.run.tracker import Tracker
 from mesos_py.base.exit_codes import Exit
+from mesos_py.cli.copying import records
 from mesos_py.cli.copying.copier import Copier, Origin
 from mesos_py.cli.copying.operands import Source
 from mesos_py.errors import MesosPyError
@@ -31,15 +32,21 @@ def copy_back(master: str | None, submitted: Submitted, tasks: Tracker, *, quiet
         code, text = Exit.INCOMPLETE, f"the outputs were not copied{advice}"
     else:
         with OperatorClient(master or default_master()) as client:
-            code, text = _copy(Copier(client, PROGRAM, quiet=quiet), submitted, origins, advice)
+            code, text = _copy(client, submitted, origins, advice, quiet=quiet)
     if code or not quiet:
         say(text)
     return code
 
 
 def _copy(
-    copier: Copier, submitted: Submitted, origins: dict[int, Origin], advice: str
+    client: OperatorClient,
+    submitted: Submitted,
+    origins: dict[int, Origin],
+    advice: str,
+    *,
+    quiet: bool,
 ) -> tuple[Exit, str]:
+    copier = Copier(client, PROGRAM, quiet=quiet)
     job, source = submitted.fields, Source("", OUTPUTS, "")
     is_sweep = job["instances"] > 1
     dest = Path(
@@ -51,6 +58,7 @@ def _copy(
             # Keep the next --project from sending these results.
             (dest / ".gitignore").write_text("*\n")
             copier.copy_each(origins, source, str(dest), is_gang="gang" in job)
+            records.write(client, copier, dest, submitted.number)
         else:
             copier.copy_outputs(origins[0], job["outputs"], dest)
     except (MesosPyError, OSError) as error:

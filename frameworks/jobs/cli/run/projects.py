@@ -29,6 +29,8 @@ def resolved(options: Mapping[str, Any]) -> dict[str, Any]:
         top = glob.escape(directory)
         paths = [each and posixpath.normpath(posixpath.join(top, each)) for each in given]
         found["outputs"] = output_paths.parse("--output", paths)
+    if defaults := options.get("project_outputs"):
+        found["outputs"] = tuple(dict.fromkeys((*defaults, *found.get("outputs", ()))))
     return found
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
-from frameworks.jobs.cli.run import projects
+from frameworks.jobs.cli.run import defaults, here, projects
 from frameworks.jobs.cli.run.command import command as run_command
 from frameworks.jobs.cli.run.sizes import size_defaults
 from mesos_py.cli import completers
@@ -27,9 +27,9 @@ _SECTIONS: Final = {
     "Resources": "--cpus --mem --disk --gpus --resource --rlimit",
     "Scheduling": "--role --priority --host",
     "Notifications": "--notify --notify-on --notify-via",
-    "Files and secrets": "--project --upload --upload-exclude --uri --output --from --secret-env "
-    "--secret-file",
-    "Container and network": "--image --pull --registry-config --volume --network --own-network",
+    "Files and secrets": "--project --here --upload --upload-exclude --uri --volume --output "
+    "--from --secret-env --secret-file",
+    "Container and network": "--image --pull --registry-config --network --own-network",
 }
 # How the options differ from those of `run`.
 _CHANGES: Final[dict[str, dict[str, str]]] = {
@@ -98,8 +98,10 @@ def command(ctx: click.Context, /, master: str | None, work: str | None, **given
             raise InvalidValue("shell", "stdin", f"is not a terminal; {hint}")
     from frameworks.jobs.cli.submissions.shells import open_shell
 
-    given |= projects.resolved(given)
     if work is None:
+        given |= defaults.of_project(given, has_terminal=True, is_gang=False)
+        given |= here.resolved(given)
+        given |= projects.resolved(given)
         given |= size_defaults(master, given, _LEAST_MEM_MB)
     return open_shell(master, work, as_run_options(given))
 
@@ -112,6 +114,8 @@ def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
         options["env"] += (f"TERM={_terminal_type()}",)
     if "PATH" in names:
         options["env"] += ("MESOS_PY_KEEP_PATH=1",)
+    if given["project"] or given["here"]:
+        options["env"] += ("MESOS_PY_PROJECT=1",)
     change, directory = 'cd -- "$1" 2>/dev/null', "."
     if given["image"]:
         options["containerizer"] = "runc"
@@ -123,7 +127,7 @@ def as_run_options(given: dict[str, Any]) -> dict[str, Any]:
         change = "cd; " * (top == "~") + 'cd -- "$1" || [ "$0" = sh ] || exit 126'
     has_files = any(
         options[key] for key in ("project", "uploads", "uris", "outputs", "outputs_from")
-    )
+    ) or (given["volumes"] and not given["image"])
     if given["chdir"] is None and not has_files:
         # An image's WORKDIR is a better default than the empty home directory in the image.
         change += "" if given["image"] else " || cd 2>/dev/null"

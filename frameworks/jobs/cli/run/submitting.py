@@ -24,6 +24,7 @@ from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import QUEUE_OPTIONS
 from mesos_py.cli.upload_option import uploaded
 from mesos_py.errors import InvalidValue, Refused, Unavailable
+from mesos_py.model.mount_links import targets_in
 from mesos_py.model.work_names import NUMBER
 
 PROGRAM: Final = "mesos-py run"
@@ -102,6 +103,8 @@ def submit(
     """Upload a run's files, and send its request. Raises MesosPyError."""
     job, files, program = request["job"], local_files.files_of(options), deadline.program
     request = request | {key: options[key] for key in QUEUE_OPTIONS if options[key]}
+    if git := local_files.origin_of(files, is_here=options["here"]):
+        request["git"] = git
     if options["after"]:
         from frameworks.jobs.cli.submissions import targets
 
@@ -135,6 +138,7 @@ def submit(
         durable=True,
         project=files.project,
         outputs=job.get("outputs", ()),
+        mounted=targets_in(job.get("mounts", ())),
     ) as uris:
         if uris:
             job["uris"] = [*job.get("uris", ()), *uris]
@@ -184,7 +188,7 @@ def _naming_options() -> Iterator[None]:
     try:
         yield
     except InvalidValue as error:
-        if error.field == "attach":
+        if error.field in ("attach", "git"):
             raise Refused("the master is older than this command, so upgrade it first") from None
         if (flag := fields.flag_of(error.field)) == error.field:
             raise

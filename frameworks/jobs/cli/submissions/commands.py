@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -21,6 +21,9 @@ from mesos_py.cli.options import DURATION
 from mesos_py.cli.queue_options import queue_options
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue, Unavailable
+
+if TYPE_CHECKING:
+    from frameworks.jobs.client import Receipt
 
 _numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, metavar="NUMBER...")
 _index_option: Final = click.option(
@@ -77,11 +80,16 @@ def submit(
     except Unavailable, KeyboardInterrupt:
         display.say(f"to try again without submitting twice, pass --request-id {request_id}")
         raise
+    return report_new(session, receipt)
+
+
+def report_new(session: Session, receipt: Receipt) -> int:
+    """Print a new submission's number, wait for it if requested, and return the exit code."""
     if not session.as_json:
         click.echo(receipt.number)
     for text in receipt.warnings:
         display.say(f"warning: {text}")
-    found = [targets.find(client, str(receipt.number))] if session.wait else []
+    found = [targets.find(session.client, str(receipt.number))] if session.wait else []
     return _finish(session, found, receipt._asdict(), waits=session.wait)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -65,6 +66,11 @@ def _message(record: Row) -> str:
     return "; ".join(filter(None, (record["message"], previous)))
 
 
+def _parameters(record: Row) -> str:
+    pairs = (record["parameters"] or {}).items()
+    return " ".join(f"{name}={shlex.quote(value)}" for name, value in pairs)
+
+
 def _merged(records: Sequence[Row]) -> Iterator[Row]:
     """Merge the rows of consecutive indices that are otherwise equal, such as waiting indices."""
     # An index minus its position stays the same for as long as the indices are consecutive.
@@ -80,6 +86,7 @@ _SUBMISSIONS: Final = (
     column("run_state", "STATE"),
     Column("INDICES", progress),
     age_column("AGE", "submit_time"),
+    Column("COMMAND", lambda row: shortened(row["command"], 60)),
     column("message"),
 )
 _RECORDS: Final = (
@@ -108,12 +115,16 @@ def show(submissions: Sequence[Submission], *, as_json: bool) -> None:
         if len(records) > _SCREEN_ROWS:
             records = list(_merged(records))
         has_gpus = any(count_gpus(each.resources) for each in submissions)
-        display.section("indices", records, display.with_gpus(_RECORDS, has_gpus))
+        first, *others = display.with_gpus(_RECORDS, has_gpus)
+        of_grid = [Column("PARAMETERS", _parameters)] * any(each.grid for each in submissions)
+        display.section("indices", records, (first, *of_grid, *others))
         if len(records) > _SCREEN_ROWS and len(rows) == 1:
             # Repeat the summary, which has scrolled off the screen.
             display.section("summary", rows, _SUBMISSIONS)
         for each in submissions:
             if each.warning:
                 display.say(f"warning: {each.warning}")
+            if each.records and (origin := display.describe_origin(each.git, each.rerun_of)):
+                display.say(f"{each.number}: {origin}")
             if each.results and each.records:
                 display.say(f"{each.number}: {each.results}")

@@ -172,6 +172,7 @@ READ_PATHS: Final = (
 
 def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     document, spec, conversions = intake.read(body.get("job"))
+    fields.refuse(document, ("grid",), "applies only to a submission; use `mesos-py job submit`")
     s = scheduler.state
     is_dry = fields.boolean("dry_run", body.get("dry_run", False))
     name = _applied_name(s, caller, spec.name, body)

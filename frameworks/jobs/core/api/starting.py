@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import Any, Final
 
@@ -116,13 +116,15 @@ def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
 def _require_uploads(s: State, job: Job) -> None:
     """Raise Conflict if the master has deleted the files of a job that had ended."""
     # Pinned uploads are never deleted, and a master that lacks one copies it from another master.
-    if s.stored_uploads is None or job.pins:
-        return
-    version = job.current
-    if any(upload_name(version.user, each) not in s.stored_uploads for each in version.uploads):
-        raise Conflict(
-            f"job {job.name!r}: the master has deleted its uploaded files; submit it again"
-        )
+    if not job.pins:
+        require_uploads(s, f"job {job.name!r}", job.current.user, job.current.uploads)
+
+
+def require_uploads(s: State, what: str, user: str, digests: Iterable[str]) -> None:
+    """Raise Conflict if the master has listed its uploads, and lacks one of these."""
+    stored = s.stored_uploads
+    if stored is not None and any(upload_name(user, each) not in stored for each in digests):
+        raise Conflict(f"{what}: the master has deleted its uploaded files; submit it again")
 
 
 def _continue(s: State, job: Job, held: list[Run]) -> Outcome:

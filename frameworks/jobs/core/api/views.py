@@ -13,6 +13,7 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Run, Update, Version
 from frameworks.jobs.core.state.results import describe_files
 from frameworks.jobs.core.state.state import State
+from frameworks.jobs.core.state.submission import Submission
 from frameworks.jobs.core.submissions import progress
 from frameworks.jobs.core.submissions.progress import JobProgress
 from frameworks.jobs.core.templates import refreshes
@@ -97,7 +98,14 @@ def status(s: State, job: Job, limit: int) -> Json:
         "failed_dependency": dependencies.failure(s, job) or None,
         "task_prefix": job.task_prefix,
         "framework_ids": sorted(frameworks),
+        **(origin_of(job.submission) if job.submission else {}),
     }
+
+
+def origin_of(submission: Submission) -> Json:
+    """Return the keys that say what a submission runs, without the empty ones."""
+    keys = "command", "grid", "git", "rerun_of"
+    return {key: value for key in keys if (value := getattr(submission, key))}
 
 
 def history(s: State, job: Job, versions: list[Version]) -> Json:

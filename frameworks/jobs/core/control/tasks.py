@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
 
 from frameworks.jobs.core.control import compat_env
-from frameworks.jobs.core.spec import expansion
+from frameworks.jobs.core.spec import expansion, grid
 from frameworks.jobs.core.spec.files import start_in_sandbox
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.spec.sidecars import Process
@@ -18,6 +19,7 @@ from frameworks.jobs.core.state.rewind import PORTS_LABEL, REVISION_LABEL
 from frameworks.jobs.core.state.submission import Submission
 from mesos_py.builders.secrets import secret_variable
 from mesos_py.builders.tasks import command_info, command_task
+from mesos_py.model import entry_scripts
 from mesos_py.model.image_digests import (
     pin,
 )
@@ -31,7 +33,7 @@ from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_units import UnitLabels
 from mesos_py.model.work_names import SUBMISSION_LABEL
 from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import ContainerInfo, Image, Secret, TaskInfo, TaskProcess
+from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo, Image, Secret, TaskInfo, TaskProcess
 
 _MAX_NAME: Final = 200
 
@@ -144,6 +146,9 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     if run is not None:
         has_peers = run.instances > 1 or want.version.spec.task.start_gang is not None
         pin(info.container, run.image_digest, has_peers=has_peers)
+        if run.python:
+            info.venv_versions.python = run.python
+            info.venv_versions.packages.extend(run.packages)
         if run.submission is not None:
             info.labels.labels.add(key=SUBMISSION_LABEL, value=str(run.submission.number))
             _attach(info, run.submission)
@@ -188,12 +193,20 @@ def fill_in(
     if version.spec.task.expands_variables:
         expansion.expand_commands(info, own | of_run)
         env = {name: expansion.expand(text, own | of_run) for name, text in env.items()}
+    if version.spec.task.grid:
+        parameters = grid.parameters_of(version.spec.task.grid, attempt.index)
+        info.command.arguments[:] = [grid.fill(each, parameters) for each in info.command.arguments]
+        if info.command.value:
+            info.command.value = grid.fill(info.command.value, parameters)
+        env = {name: grid.fill(text, parameters) for name, text in env.items()}
+    for source, target in version.spec.task.links:
+        _add_link(info.command, source, target)
     for name, value in (own | env | (run.env if run else {}) | of_run).items():
         if name not in version.secret_env:
             info.command.environment.variables.add(name=name, value=value)
     _add_ports(info, version.spec.task, attempt.ports)
     if version.spec.task.templates:
-        info.templates.constants = _template_constants(version, attempt)
+        info.templates.constants = _template_constants(version, run, attempt)
     if run is None:
         info.labels.labels.add(key=REVISION_LABEL, value=str(version.revision))
     if len(ports := version.spec.task.ports) > 1:
@@ -201,10 +214,22 @@ def fill_in(
         info.labels.labels.add(key=PORTS_LABEL, value=",".join(pairs))
 
 
-def _template_constants(version: Version, attempt: Attempt) -> str:
+def _add_link(command: CommandInfo, source: str, target: str) -> None:
+    words = ["/bin/sh", "-c", command.value] if command.shell else list(command.arguments)
+    command.arguments[:] = entry_scripts.with_link(source, target, words)
+    command.shell, command.value = False, command.arguments[0]
+
+
+def _place_of(run: Run, attempt: Attempt) -> Sequence[int]:
+    """Return the index and the number of indices that a task sees."""
+    return (run.submission and run.submission.place) or (attempt.index, run.instances)
+
+
+def _template_constants(version: Version, run: Run | None, attempt: Attempt) -> str:
     ports = {port.name: n for port, n in zip(version.spec.task.ports, attempt.ports, strict=True)}
+    index = attempt.index if run is None else _place_of(run, attempt)[0]
     return json.dumps(
-        {"job": version.spec.name, "index": attempt.index, "host": attempt.host, "ports": ports}
+        {"job": version.spec.name, "index": index, "host": attempt.host, "ports": ports}
     )
 
 
@@ -212,7 +237,7 @@ def _instance_variables(version: Version, run: Run | None, attempt: Attempt) -> 
     task, numbers = version.spec.task, list(map(str, attempt.ports))
     env = compat_env.variables(version, run, attempt) | {
         "MESOS_PY_JOB": version.spec.name,
-        "MESOS_PY_INSTANCE": str(attempt.index),
+        "MESOS_PY_INSTANCE": str(attempt.index if run is None else _place_of(run, attempt)[0]),
         "HOST": attempt.host,
         # Python would otherwise hold back what it prints, and lose it when the task is stopped.
         "PYTHONUNBUFFERED": "1",
@@ -227,7 +252,7 @@ def _instance_variables(version: Version, run: Run | None, attempt: Attempt) -> 
 def _run_variables(version: Version, run: Run, attempt: Attempt) -> dict[str, str]:
     earlier = run.restarts if version.spec.task.gang else attempt.failures + attempt.losses
     env = {
-        "MESOS_PY_INSTANCES": str(run.instances),
+        "MESOS_PY_INSTANCES": str(_place_of(run, attempt)[1]),
         "MESOS_PY_RUN": str(run.number),
         "MESOS_PY_ATTEMPT": str(earlier),
     }

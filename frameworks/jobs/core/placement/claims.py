@@ -33,6 +33,7 @@ from mesos_py.base.human_units import format_duration
 from mesos_py.cell.refusals import AGAIN_S
 from mesos_py.cell.view import CellAgent
 from mesos_py.resources import Resources
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.avoidance import REVIEW_S
@@ -274,6 +275,7 @@ def _commit_gang(
         s.save(job, run)
         if run.submission is not None:
             run.submission.hosts = [each.host for each in launched]
+            run.submission.gpu_models = [e.gpu_model for e in launched if version.account.gpus]
             leader = launched[0]
             run.submission.leader = [leader.task_id.removeprefix(job.task_prefix), leader.agent_id]
             s.ledger.save(run.submission)
@@ -330,6 +332,8 @@ def _new_attempt(
         healthy=None if version.spec.task.health and run is None else True,
     )
     attempt.confirmed = True
+    if run is not None and version.account.gpus:
+        attempt.gpu_model = room.attributes(agent).get(MODEL_ATTRIBUTE, "")
     if run is not None and (submission := run.submission) and submission.is_attached:
         attempt.warning = _maintenance_warning(s, version, agent)
         if submission.framework_id != framework.id:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.spec import expansion, images, spellings
+from frameworks.jobs.core.spec import expansion, grid, images, spellings
 from frameworks.jobs.core.spec.cron_spellings import CRON_FIELDS
 from frameworks.jobs.core.spec.job import FIELDS, JobSpec, parse_job
 from frameworks.jobs.core.spec.schedule import Cron
@@ -39,6 +39,7 @@ _MEANINGS: Final = {
         "rerun": "requeue",
         "notify": "notifications mail email mail_type mail_user",
         "parallel": "parallelism",
+        "grid": "matrix sweep parameters",
         "after": "depends_on dependencies",
         "wait_for_dependents": "wait_for_downstream",
         "require": "constraint constraints",
@@ -125,6 +126,10 @@ def doubts(document: Mapping[str, Any], spec: JobSpec) -> list[str]:
         *_escapes(document),
         *_placeholders(document),
         *expansion.doubts(document, spec.task),
+        *(
+            f"command: {word!r} stays as text, because the grid has no such parameter"
+            for word in grid.unknown_placeholders(document)
+        ),
     ]
 
 

@@ -12,6 +12,7 @@ from frameworks.common import job_fields
 from frameworks.jobs.core.spec import expansion
 from frameworks.jobs.core.spec.backoff import DEFAULT_BACKOFF, Backoff, parse_backoff
 from frameworks.jobs.core.spec.gang import MAX_MEMBERS
+from frameworks.jobs.core.spec.grid import size_of
 from frameworks.jobs.core.spec.notify import SILENT, Notify, parse_notify
 from frameworks.jobs.core.spec.rules import MAX_RULES
 from frameworks.jobs.core.spec.schedule import Schedule, parse_schedule
@@ -51,7 +52,7 @@ _BATCH_FIELDS: Final = (
     *("parallel", "retries", "timeout", "schedule", "paused", "delete_after"),
     *("gang", "preemptible", "pausable", "timeout_notice", "wait_for_dependents", "max_failures"),
     *("rerun", "preemption_signal", "interactive", "terminal", "notify", "outputs"),
-    *("retry_delay", "pipe"),
+    *("retry_delay", "pipe", "grid"),
 )
 _COUNTED_FIELDS: Final = ("instances", "max_per", "spread", "replace_after")
 FIELDS: Final = (
@@ -166,6 +167,8 @@ def parse_job(document: object) -> JobSpec:
     task = parse_task(job)
     expansion.check(job, task)
     low, high = (1, MAX_BATCH_INSTANCES) if kind == BATCH else (0, MAX_SERVICE_INSTANCES)
+    if (combinations := size_of(task.grid)) > high:
+        raise InvalidValue("grid", f"{combinations} combinations", f"may have at most {high}")
     spread = job.get("spread", [] if kind == BATCH else "hostname")
     timeout_s = _optional_duration(job, "timeout", MIN_TIME_LIMIT_S)
     is_served = task.ports and kind != BATCH
@@ -174,7 +177,7 @@ def parse_job(document: object) -> JobSpec:
         type=kind,
         task=task,
         role=parse_role("role", job["role"]) if "role" in job else None,
-        instances=fields.integer("instances", job.get("instances", 1), low, high),
+        instances=fields.integer("instances", job.get("instances", size_of(task.grid)), low, high),
         labels=_labels(job.get("labels", {})),
         kill_grace_s=job_fields.duration("kill_grace", job.get("kill_grace", DEFAULT_GRACE_S)),
         after=fields.items("after", _listed(job.get("after", [])), MAX_PARENTS, check_reference),
@@ -264,10 +267,12 @@ def _check_combinations(job: Mapping[str, Any], spec: JobSpec) -> None:
             )
     if spec.task.has_terminal:
         fields.refuse(job, ("setup", "sidecars"), "cannot be combined with terminal")
+    if spec.task.grid and spec.instances != (size := size_of(spec.task.grid)):
+        raise InvalidValue("instances", spec.instances, f"the grid has {size} combinations")
     if spec.task.gang:
         fields.refuse(job, ("max_failures",), "cannot be combined with gang")
     if spec.task.start_gang:
-        fields.refuse(job, ("parallel",), "cannot be combined with gang")
+        fields.refuse(job, ("parallel", "grid"), "cannot be combined with gang")
         if spec.instances > MAX_MEMBERS:
             raise InvalidValue(
                 "instances", spec.instances, f"a gang may have at most {MAX_MEMBERS}"

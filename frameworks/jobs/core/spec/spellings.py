@@ -67,6 +67,10 @@ def _text(value: object) -> object:
     return str(value) if isinstance(value, int) else value
 
 
+def _parameter(value: object) -> object:
+    return repr(value) if type(value) is float else _text(value)
+
+
 def _pattern(value: object) -> object:
     if isinstance(value, float):
         # Use the shortest form, such as "2" for 2.0, to match how agent attributes are formatted.
@@ -212,6 +216,7 @@ _JOB: Final = _table(
         "setup": _listed(_table(_PROCESS | {"timeout": _duration})),
         "files": _listed(_table({"exclude": _listed()})),
         "labels": _entries(_text),
+        "grid": _entries(_listed(_parameter)),
         "rlimits": _entries(lambda limit: _unlimited(_number(limit))),
         "secret_files": _entries(lambda path: path),
         "network": _network,

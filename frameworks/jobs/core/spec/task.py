@@ -10,6 +10,7 @@ from typing import Any, Final
 from frameworks.common import job_fields
 from frameworks.jobs.core.spec.files import Files, has_venv, parse_files, parse_outputs
 from frameworks.jobs.core.spec.gang import Gang, parse_gang
+from frameworks.jobs.core.spec.grid import parse_grid
 from frameworks.jobs.core.spec.network import (
     Health,
     Port,
@@ -29,6 +30,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime, required_runtime
 from mesos_py.model.images import has_image
 from mesos_py.model.minimum_size import charged_size
+from mesos_py.model.mount_links import links_in
 from mesos_py.model.task_input import DIGEST, UPLOAD_PREFIX
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo
@@ -74,6 +76,9 @@ class TaskSpec:
     outputs: tuple[str, ...]
     # Whether the task writes to pipes instead of directly to its log files.
     pipe: bool
+    grid: Mapping[str, Sequence[str]]
+    # For a task without an image, the source and the target of each mount.
+    links: tuple[tuple[str, str], ...]
 
     @cached_property
     def gang(self) -> Gang | None:
@@ -157,6 +162,8 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
         has_venv=has_venv(job),
         outputs=parse_outputs(job),
         pipe=fields.boolean("pipe", job["pipe"]) if "pipe" in job else True,
+        grid=parse_grid(job),
+        links=() if "image" in job else _links(job),
     )
 
 
@@ -233,11 +240,25 @@ def _rlimits(value: object) -> dict[str, containers.Limit]:
 
 
 def _plain(job: Mapping[str, Any], network: str) -> ContainerInfo | None:
-    keys = ("docker", "mounts", "containerizer")
-    fields.refuse(job, keys, "applies only with image")
+    fields.refuse(job, ("docker", "containerizer"), "applies only with image")
     if fields.choice("network", network, "host", "bridge", "none") == "host":
         return None
     return containers.plain_container(network="mesos-py" if network == "bridge" else network)
+
+
+def _links(job: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
+    mounts = fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, job_fields.mount)
+    for text in mounts:
+        if not links_in([text]) or text.endswith(":ro"):
+            reason = "applies only with image, except for a plain link such as /data/sets:data"
+            raise InvalidValue("mounts", text, reason)
+    links = tuple(links_in(mounts))
+    for position, (_, target) in enumerate(links):
+        task_path("mounts", target, job)
+        # Otherwise the inner link would be created in the agent's folder.
+        if any(f"{target}/".startswith(f"{e[1]}/") for n, e in enumerate(links) if n != position):
+            raise InvalidValue("mounts", target, "is at or below the target of another mount")
+    return links
 
 
 def _image(job: Mapping[str, Any], network: str) -> ContainerInfo:

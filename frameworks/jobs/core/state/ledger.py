@@ -9,6 +9,7 @@ from typing import Final
 
 from frameworks.jobs.core.state import store
 from frameworks.jobs.core.state.budget import Budget
+from frameworks.jobs.core.state.recipes import Recipe
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.submission import RUN, Ending, Result, Submission
 from mesos_py.errors import InvalidValue
@@ -27,9 +28,10 @@ _RECORD: Final = f"{store.SUBMISSIONS}record/"
 # Marks a submission whose results are being deleted, which takes several writes.
 _FORGOTTEN: Final = "forgotten"
 _ENDING: Final = "ending/"
+_RECIPE: Final = "recipe"
 
 
-def _key(number: int, index: int | None = None) -> str:
+def _key(number: int, index: int | str | None = None) -> str:
     return f"{_RECORD}{number:012}" + ("" if index is None else f"/{index}")
 
 
@@ -141,6 +143,11 @@ class Ledger:
         self._journal.put(_key(submission.number, index), record)
         self.touch(submission)
 
+    def save_recipe(self, submission: Submission, recipe: Recipe) -> None:
+        """Store what is needed to repeat a submission once its job has been deleted."""
+        submission.recipe = store.encode(recipe)
+        self._journal.put(_key(submission.number, _RECIPE), submission.recipe)
+
     def add_ending(self, submission: Submission, ending: Ending) -> None:
         """Store how a task of an attached submission ended."""
         serial, endings = submission.next_ending, submission.endings
@@ -195,6 +202,8 @@ class Ledger:
 
 def _keys_of(submission: Submission) -> Iterator[str]:
     yield from (_ending_key(submission.number, serial) for serial in submission.endings)
+    if submission.recipe:
+        yield _key(submission.number, _RECIPE)
     yield from (_key(submission.number, index) for index in (*submission.results, None))
 
 
@@ -203,6 +212,9 @@ def _load(records: Mapping[str, bytes]) -> dict[int, Submission]:
     for key in sorted(key for key in records if key.startswith(_RECORD)):
         number, _, index = key.removeprefix(_RECORD).partition("/")
         try:
+            if index == _RECIPE:
+                found[int(number)].recipe = records[key]
+                continue
             values = json.loads(records[key])
             if index.startswith(_ENDING):
                 found[int(number)].endings[int(index.removeprefix(_ENDING))] = Ending(**values)

@@ -263,6 +263,8 @@ class Attempt:
     is_reloading: bool = False
     # Whether the client of an attached run has sent the task all of its standard input.
     has_input: bool = False
+    # The model of the agent's GPUs, if the task has any.
+    gpu_model: str = ""
     has_reloaded: bool = field(default=False, init=False)
     preparation: Preparation | None = field(default=None, init=False)
     # Whether the run has counted this attempt as a success or a failure.
@@ -443,6 +445,9 @@ class Run:
     same_value: str | None = None
     # For a gang, the extra port of its leader's latest launch.
     leader_port: int = 0
+    # The first versions that a task reported for its environment. See `control.pins`.
+    python: str = ""
+    packages: Sequence[str] = ()
     submission: Submission | None = field(default=None, init=False)
     # Whether a warning has been logged that the run's tasks use different image digests.
     is_mixed: bool = field(default=False, init=False)

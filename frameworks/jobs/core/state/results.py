@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import zip_longest
 from typing import Final
 
 from frameworks.jobs.core.state.records import Attempt, Job, Run, task_prefix_of
@@ -19,6 +20,8 @@ from mesos_py.scheduler.gang_verdict import Verdict
 from mesos_py.v1.types_pb2 import TaskStatus
 
 REMOVED: Final = "results were removed early"
+# How many earlier attempts the result of an index lists. Each host of a gang counts as one.
+MAX_EARLIER: Final = 100
 _MAX_NAME: Final = 60
 _MAX_NAMES: Final = 5
 
@@ -209,9 +212,22 @@ def _store(
         result.exit_code = ended.exit_code if ended.HasField("exit_code") else None
         result.signal = ended.signal if ended.HasField("signal") else None
         result.message = (cause == "cancelled" and attempt.stopping) or attempt.message
+    places = places_of(run.submission, attempt)
+    result.places = () if places == [[attempt.host, ""]] else places
+    if (previous := run.submission.results.get(index)) is not None:
+        # A lost task that returns, and a second member of a gang, are not further attempts.
+        is_same = previous.task == task or previous.restarts == result.restarts
+        earlier = previous.earlier if is_same else [*previous.earlier, previous.summary]
+        result.earlier = earlier[-max(1, MAX_EARLIER // len(places)) :]
     run.submission.results[index] = result
     s.ledger.save(run.submission, index)
     s.dirty.update(s.ledger.waiters.pop((run.submission.number, index), {}))
+
+
+def places_of(submission: Submission, attempt: Attempt) -> list[list[str]]:
+    """Return the host and the GPU model of an attempt, or the distinct ones of its whole gang."""
+    members = zip_longest(submission.hosts, submission.gpu_models, fillvalue="")
+    return [list(each) for each in dict.fromkeys(members)] or [[attempt.host, attempt.gpu_model]]
 
 
 def _cause_of(status: TaskStatus) -> str:

@@ -43,6 +43,15 @@ class Result:
     gpu_usage: Sequence[float] = ()
     # The agent's ID, if the task has left files there.
     agent_id: str = ""
+    # The host and the GPU model of the task, or of a gang's members. Empty for `host` without GPUs.
+    places: Sequence[Sequence[str]] = ()
+    # The `summary` of each earlier attempt, oldest first.
+    earlier: Sequence[Sequence[Any]] = ()
+
+    @property
+    def summary(self) -> Sequence[Any]:
+        """What a submission's record says about the attempt."""
+        return [self.task, self.places or [[self.host, ""]], self.start_s, self.end_s, self.cause]
 
 
 @dataclass(slots=True)
@@ -103,8 +112,9 @@ class Submission:
     # The credential for the submission's tasks: None if no credential was requested, and "" once
     # the submission has ended.
     token: str | None = field(default=None, repr=False)
-    # The hosts of a gang's latest launch, by rank.
+    # The hosts of a gang's latest launch, by rank, and their GPU models if the gang has GPUs.
     hosts: Sequence[str] = ()
+    gpu_models: Sequence[str] = ()
     # The time and reason of the latest cancellation, reported for indices that ended without a
     # task.
     cancel_s: float | None = None
@@ -153,6 +163,17 @@ class Submission:
     lease_s: float | None = None
     # For a submission that is attached or has left files, the framework of its latest task.
     framework_id: str = ""
+    # The start of the command for listings, and the job's `grid`.
+    command: str = ""
+    grid: dict[str, list[str]] | None = None
+    # The `commit` that the code came from, and whether it was `changed`.
+    git: dict[str, Any] | None = None
+    # The submission or index that this one repeats, such as "41_7". If it repeats one index of a
+    # sweep, `place` has that index and the sweep's size, which the task sees as its own.
+    rerun_of: str = ""
+    place: Sequence[int] = ()
+    # The encoded `Recipe` of an ended submission, which is a record of its own.
+    recipe: bytes = field(default=b"", init=False, repr=False)
     results: dict[int, Result] = field(default_factory=dict, init=False)
     # The latest endings of an attached submission's tasks, by consecutive serial numbers.
     endings: dict[int, Ending] = field(default_factory=dict, init=False)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.jobs.core.control import jobs
-from frameworks.jobs.core.state import ledger, shared_files, store
+from frameworks.jobs.core.state import ledger, recipes, shared_files, store
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
@@ -52,6 +52,9 @@ def _end(s: State, job: Job, run: Run) -> None:
     submission.cancel_at_s, submission.lease_s = 0.0, None
     if submission.token:
         s.ledger.set_token(submission, "")
+    # Only the program that holds a submission's credential knows how to repeat it.
+    if submission.token is None and (recipe := recipes.of_job(job)):
+        s.ledger.save_recipe(submission, recipe)
     s.ledger.save(submission)
     s.journal.seal()
     s.ledger.recharge(submission)

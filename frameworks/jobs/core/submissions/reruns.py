@@ -78,6 +78,9 @@ def rerun(s: State, job: Job, run: Run, chosen: int) -> None:
 
 def _reopen(s: State, job: Job, run: Run) -> None:
     attempts.drop_retries(s, job, [r for r in job.retries.values() if r.run == run.number])
+    earlier = job.versions.get(run.version)
+    if earlier is None or not earlier.runs_like(job.current):
+        run.image_digest, run.python, run.packages = "", "", ()
     run.state, run.end_s, run.version = "running", None, job.current.number
     s.ended.discard(job)
     if run.submission is not None:

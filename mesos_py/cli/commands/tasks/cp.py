@@ -41,8 +41,8 @@ def command(
       mesos-py cp 41 results        # the declared outputs and the logs
 
     If DEST is a folder, the copy is made inside it, and - writes a file to stdout. Work with
-    several indices is copied to DEST/0, DEST/1 and so on. To send files to a task, use
-    `mesos-py run --upload`.
+    several indices is copied to DEST/0, DEST/1 and so on, and listed in DEST/indices.csv. A run's
+    record goes to DEST/mesos-py-record.json. To send files to a task, use `mesos-py run --upload`.
 
     A local file with other content is kept as NAME.~1~, unless DEST names that file. A folder with
     another run's results is refused. Repeat the command to bring a folder up to date.
@@ -51,7 +51,7 @@ def command(
     folder comes from a run that has not ended, or if an index has not succeeded.
     """
     from mesos_py.cli import instances
-    from mesos_py.cli.copying import endings, sweeps
+    from mesos_py.cli.copying import endings, records, sweeps
     from mesos_py.cli.copying.copier import Copier, Origin
     from mesos_py.model.task_states import is_terminal
 
@@ -71,6 +71,7 @@ def command(
         unended = endings.why_not_ended(client, run, found)
         is_folder = copier.copy(origin_of(found), source, dest)
         if source.is_outputs:
+            records.write_for(client, copier, dest, run)
             report(dest, endings.why_not_succeeded(found) or unended)
         elif is_folder or is_terminal(found.state):
             # In contrast, one file of a running task is a request for its present content.
@@ -81,6 +82,7 @@ def command(
     unended = endings.why_not_ended(client, run, found.tasks[min(found.tasks)])
     origins = {index: origin_of(task) for index, task in found.tasks.items()}
     copier.copy_each(origins, source, dest, is_gang=found.is_gang)
+    records.write_for(client, copier, dest, run)
     for index in range(found.size):
         # The other members of a gang may be stopped when its leader succeeds.
         if not (found.is_gang and index and index in found.tasks):

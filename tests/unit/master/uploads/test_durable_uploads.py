@@ -6,7 +6,6 @@ import errno
 import hashlib
 import os
 import time
-import os
 from unittest import mock
 
 import psutil

@@ -6,11 +6,19 @@ from collections.abc import Mapping
 from typing import Final
 
 from frameworks.jobs.core.api.inputs import query_of
-from frameworks.jobs.core.api.submissions import actions, following, queries, submitting
+from frameworks.jobs.core.api.submissions import (
+    actions,
+    following,
+    queries,
+    recording,
+    repeating,
+    submitting,
+)
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.state.state import State
 from mesos_py.errors import NotFound
+from mesos_py.model.run_records import RECORD_PATH
 from mesos_py.security.caller import Caller
 
 
@@ -19,7 +27,11 @@ def _limits(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
 
 
 # The listing is routed separately, because it is the only read that a job's credential may make.
-_READS: Final = {"/submissions/limits": _limits, "/submissions/tasks": following.changes}
+_READS: Final = {
+    "/submissions/limits": _limits,
+    "/submissions/tasks": following.changes,
+    RECORD_PATH: recording.record,
+}
 READ_PATHS: Final = ("/submissions", *_READS)
 
 
@@ -48,6 +60,9 @@ def handle(
     if method == "POST" and path in ("/submissions:cancel", "/submissions:signal"):
         query_of(query)
         return actions.handle_many(s, caller, action, body)
+    if method == "POST" and path.startswith("/submissions/") and action == "rerun":
+        query_of(query)
+        return repeating.rerun(scheduler, caller, number, body)
     if (method, path) == ("POST", "/submissions"):
         query_of(query)
         return submitting.submit(scheduler, caller, body)

@@ -53,7 +53,7 @@ def handle(s: State, caller: Caller, number: str, action: str, given: object) ->
     change, keys = ALL[action]
     body = body_of(given, "indices", *keys)
     fields.refuse(body, ("if_version",), "does not apply to a submission")
-    submission = _find(s, caller, number)
+    submission = find(s, caller, number)
     job, request_id = s.ledger.job_of(submission), body.get("request_id", "")
     if job is not None and request_id in job.requests:
         return {"count": job.requests[request_id][-1]}
@@ -91,7 +91,8 @@ def handle_many(s: State, caller: Caller, action: str, given: object) -> Json:
     return {"results": results}
 
 
-def _find(s: State, caller: Caller, number: str) -> Submission:
+def find(s: State, caller: Caller, number: str) -> Submission:
+    """Return a submission that the caller may control."""
     unknown = NotFound("submission", number)
     found = s.ledger.all.get(fields.integer("number", number_of(number), 1, queries.MAX_NUMBER))
     if found is None:
@@ -140,7 +141,7 @@ def _requeue(call: _Call) -> Json:
     s, job, number = call.s, call.job, call.progress.submission.number
     only_failed = fields.boolean("failed", call.body.get("failed", False))
     if job is None or job.deleting:
-        raise Conflict(f"submission {number}: its definition has been deleted; submit it again")
+        raise Conflict(f"submission {number}: its job has been deleted; use `mesos-py job rerun`")
     run = job.runs[RUN]
     if call.progress.submission.has_stdin and run.end_s is not None:
         raise Conflict(f"submission {number} read the input of its `run -i`; run that again")

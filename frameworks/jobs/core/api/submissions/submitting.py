@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, changes, definitions, dry_run, proposals, results
@@ -19,17 +19,17 @@ from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec import intake
 from frameworks.jobs.core.spec.job import BATCH, check_name
-from frameworks.jobs.core.state import naming, shared_files, store
+from frameworks.jobs.core.state import naming, recipes, shared_files, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
-from frameworks.jobs.core.state.submission import Submission
+from frameworks.jobs.core.state.submission import RUN, Submission
 from frameworks.jobs.core.submissions import conditions, endings, holds, sources
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from frameworks.jobs.protocol import FieldWarning, field_of
 from mesos_py.base.ids import check_role
 from mesos_py.config import fields
 from mesos_py.config.types import duration_text
-from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.errors import Conflict, InvalidValue, shortened
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
 from mesos_py.model.streams import TERMINAL_LIMIT_S
 from mesos_py.model.time_limits import decode_limits
@@ -44,11 +44,23 @@ _MAX_STEM: Final = 40
 _KEYS: Final = (
     *("job", "secrets", "defaults", "files_user", "dry_run"),
     *("job_name", "after", "details", "credential", "hold", "start_at", "front"),
-    *("nice", "name_limit", "name_limit_from", "cancel_after", "attach", "outputs_from"),
+    *("nice", "name_limit", "name_limit_from", "cancel_after", "attach", "outputs_from", "git"),
 )
+_MAX_LISTED_COMMAND: Final = 200
+_COMMIT: Final = re.compile(r"[0-9a-f]{40,64}")
 
 
-def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
+class Repeat(NamedTuple):
+    """What a rerun takes over beside the job's fields. See `Submission.rerun_of` and `place`."""
+
+    name: str
+    place: Sequence[int]
+    recipe: recipes.Recipe
+
+
+def submit(
+    scheduler: JobScheduler, caller: Caller, given: object, repeat: Repeat | None = None
+) -> Json:
     """Check and store a submission, and return its number."""
     s, body = scheduler.state, body_of(given, *_KEYS)
     fields.refuse(body, ("if_version",), "does not apply to a submission")
@@ -92,6 +104,15 @@ def submit(scheduler: JobScheduler, caller: Caller, given: object) -> Json:
         return plan | _warning_keys(warnings + dry_run.unknown_attributes(s, version))
     s.files.hold(job, version)
     outcome = proposals.install(s, caller, proposals.Proposal(job, version, warnings, 0))
+    if repeat is not None:
+        submission.rerun_of, submission.place, recipe = repeat
+        run = job.runs[RUN]
+        run.image_digest, run.python, run.packages = (
+            recipe.image_digest,
+            recipe.python,
+            recipe.packages,
+        )
+        s.save(job, run)
     s.ledger.add(submission, job)
     endings.activate(s, submission)
     changes.finish(s, caller, job, "apply", outcome)
@@ -174,6 +195,9 @@ def _record(
     has_token = fields.boolean("credential", body.get("credential", False))
     if has_token and TOKEN_VARIABLE in (*task.env, *task.secret_env):
         raise InvalidValue("env", TOKEN_VARIABLE, "is set by the scheduler")
+    details = details_of(body.get("details", {}))
+    # A program such as sbatch submits a launcher, and names the user's own command in the details.
+    command = recipes.command_text((details or {}) if has_token else version.document)
     return Submission(
         number=s.ledger.next_number,
         name=name,
@@ -187,7 +211,7 @@ def _record(
         count=1 if task.gang else spec.instances,
         members=spec.instances if task.gang else 1,
         timeout_s=spec.timeout_s,
-        details=details_of(body.get("details", {})),
+        details=details,
         request_id=body.get("request_id", ""),
         checksum=_checksum(body),
         is_named="job_name" in body,
@@ -201,7 +225,17 @@ def _record(
         name_limit_from=fields.integer(
             "name_limit_from", body.get("name_limit_from", 0), 0, queries.MAX_NUMBER
         ),
+        command=shortened(command, _MAX_LISTED_COMMAND),
+        grid=version.document.get("grid"),
+        git=_git(body["git"]) if "git" in body else None,
     )
+
+
+def _git(value: object) -> Json:
+    given = fields.table("git", value, ("commit", "changed"))
+    if not _COMMIT.fullmatch(commit := fields.text("git.commit", given.get("commit"))):
+        raise InvalidValue("git.commit", commit, "must be the full ID of a commit")
+    return {"commit": commit, "changed": fields.boolean("git.changed", given.get("changed"))}
 
 
 def name_of(value: object) -> str:

@@ -6,7 +6,8 @@ from operator import attrgetter
 from typing import Final
 
 from frameworks.jobs.core.api import coarse_states, waits
-from frameworks.jobs.core.api.views import Json
+from frameworks.jobs.core.api.views import Json, origin_of
+from frameworks.jobs.core.spec.grid import parameters_of
 from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.results import describe_files, usage_view
 from frameworks.jobs.core.state.state import State
@@ -30,6 +31,9 @@ _LINE_FIELDS: Final = attrgetter(
     "held_by",
     "nice",
     "outputs_from",
+    "grid",
+    "git",
+    "rerun_of",
 )
 
 
@@ -49,7 +53,7 @@ class Viewer:
         If `indices` is None, the row has the number of indices in each state instead.
         """
         progress = Progress(self._s, submission)
-        view = _header(submission)
+        view = header(submission)
         view["run_state"] = progress.state
         view["state"] = coarse_states.OF_SUBMISSION[progress.last_known_state]
         cause, view["message"] = "", submission.message
@@ -98,6 +102,8 @@ class DeltaViewer(Viewer):
             row["submit_time"] = submission.submit_s
             if submission.name != before["name"] or submission.details != before.get("details"):
                 row |= {"name": submission.name, "details": submission.details}
+            if (command := submission.command or None) != before.get("command"):
+                row["command"] = command
         else:
             whole = dict.fromkeys(before) | super().submission(submission, indices)
             row = {key: value for key, value in whole.items() if before.get(key) != value}
@@ -108,8 +114,8 @@ class DeltaViewer(Viewer):
     def _line_of(self, submission: Submission) -> object:
         """Return a key that is equal for queued submissions with nearly identical rows.
 
-        Such rows differ only in number, job, submit time, name and details. Return None for an
-        array, and for a submission that has dependencies, has run, or is not waiting.
+        Such rows differ only in number, job, submit time, name, command and details. Return None
+        for an array, and for a submission that has dependencies, has run, or is not waiting.
         """
         if submission.count > 1 or submission.hosts or submission.results or submission.after:
             return None
@@ -119,7 +125,8 @@ class DeltaViewer(Viewer):
         return job.waits[-1][2:], job.undelivered, _LINE_FIELDS(submission)
 
 
-def _header(submission: Submission) -> Json:
+def header(submission: Submission) -> Json:
+    """Return the keys of a submission's row that do not depend on its tasks."""
     view = {
         "number": submission.number,
         "name": submission.name,
@@ -146,6 +153,7 @@ def _header(submission: Submission) -> Json:
         view["nice"] = submission.nice
     if submission.outputs_from:
         view["outputs_from"] = "_".join(str(e) for e in submission.outputs_from if e is not None)
+    view |= origin_of(submission)
     if submission.details:
         view["details"] = submission.details
     if submission.after:
@@ -156,6 +164,8 @@ def _header(submission: Submission) -> Json:
 def _record(progress: Progress, index: int, wait_cause: str, wall_s: float) -> Json:
     submission, state = progress.submission, progress.last_known_state_of(index)
     view: Json = {"index": index, "run_state": state, "state": coarse_states.OF_SUBMISSION[state]}
+    if submission.grid:
+        view["parameters"] = parameters_of(submission.grid, index)
     result, restarts = submission.results.get(index), submission.restarts(index)
     if progress.is_gang and progress.run is not None:
         restarts = progress.run.restarts

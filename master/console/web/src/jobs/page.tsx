@@ -24,7 +24,7 @@ import { Actions, isSubmission } from "./actions";
 import { Definition, Events, hasStarted, Runs, Versions } from "./history";
 import { Ended, Instances, Waits } from "./instances";
 import { instanceCounts, JobsOff } from "./list";
-import { PastSubmission, Results } from "./results";
+import { originFacts, PastSubmission, Results } from "./results";
 import type { Run, Status, Update } from "./types";
 
 const UpdateProgress = ({ job, update }: { job: Status; update: Update }) => (
@@ -82,6 +82,7 @@ const Summary = ({ job }: { job: Status }) => (
       <Facts
         items={[
           ["Number", job.submission],
+          ...originFacts(job),
           ["Resources of each task", amounts(job.resources)],
           [
             "Time limit",
@@ -139,7 +140,7 @@ const Summary = ({ job }: { job: Status }) => (
       ))}
     {job.waits.length > 0 && <Waits job={job} />}
     {(job.task_count > 0 || !isSubmission(job)) && <Instances job={job} />}
-    {isSubmission(job) && job.ended.length >= MAX_ENDED && (
+    {isSubmission(job) && (job.grid || job.ended.length >= MAX_ENDED) && (
       <Results
         number={job.submission!}
         framework={job.framework_ids.length === 1 ? job.framework_ids[0] : undefined}

@@ -31,6 +31,14 @@ export const SUBMISSION_COLUMNS: Column<Row>[] = [
     title: "Indices",
     cell: (row) => stateCounts(row.run_counts),
   },
+  {
+    title: "Command",
+    cell: ({ command }) => (
+      <code class="name" title={command}>
+        {command}
+      </code>
+    ),
+  },
   { title: "Resources of each", class: "nowrap", cell: (row) => amounts(row.resources) },
   { title: "Owner", cell: (row) => row.owner ?? row.user },
 ];
@@ -74,7 +82,7 @@ export function RecentlyEnded({ owner }: { owner: string | null }) {
       </div>
       <Table
         rows={data.rows}
-        columns={SUBMISSION_COLUMNS.filter((each) => !owner || each.title !== "Owner")}
+        columns={SUBMISSION_COLUMNS.filter(({ title }) => !["Command", owner && "Owner"].includes(title))}
       />
     </>
   );

@@ -68,7 +68,15 @@ export interface TaskRef {
   agent: Ref;
 }
 
-export interface Submission {
+/** What a submission runs. */
+export interface Origin {
+  command?: string;
+  grid?: Record<string, string[]>;
+  git?: { commit: string; changed: boolean };
+  rerun_of?: string;
+}
+
+export interface Submission extends Origin {
   number: number;
   name: string;
   job: string;
@@ -105,7 +113,7 @@ export interface Instance extends TaskRef, Usage {
   exit_code?: number | null;
 }
 
-export interface Status extends Job {
+export interface Status extends Job, Origin {
   tasks: Page<Instance>;
   task_count: number;
   task_limit: number;

@@ -10,8 +10,8 @@ from frameworks.jobs.cli.run import help as layout
 from frameworks.jobs.cli.run.command import command
 from mesos_py.cli.default_names import default_name
 from mesos_py.cli.local_files import files_of
-from mesos_py.cli.workdir_option import as_shell_text
 from mesos_py.errors import InvalidValue
+from mesos_py.model.entry_scripts import as_shell_text
 from mesos_py.model.task_input import STDIN_LABEL
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_units import unit_labels
