@@ -33,6 +33,7 @@ from agent.core.state.effects import (
     KillContainer,
     LaunchContainer,
     LinkVolumes,
+    LookUpImage,
     MasterShutdown,
     PrepareSuccessor,
     RefreshTemplates,
@@ -191,6 +192,10 @@ class Shell:
         self._handlers[LaunchContainer] = partial(self._launch, templates.launch)
         self._handlers[RefreshTemplates] = templates.refresh
         self._handlers[PrepareSuccessor] = templates.prepare
+
+    def use_image_lookups(self, start: Callable[[LookUpImage], None]) -> None:
+        """Enable the lookup of image tags for schedulers. Call this after `wire`."""
+        self._handlers[LookUpImage] = start
 
     def _launch(self, launch: Callable[[ContainerSpec], None], effect: LaunchContainer) -> None:
         self._sandboxes.keeper.starting(effect.spec)

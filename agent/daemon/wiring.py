@@ -26,6 +26,7 @@ from agent.api.streams.ports import Ports
 from agent.api.streams.terminals import Terminals
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
+from agent.containers.image_lookups import ImageLookups
 from agent.containers.images.bundle import bundle_ids
 from agent.containers.images.runtime import ImageRuntime
 from agent.containers.launcher import Launcher
@@ -148,6 +149,7 @@ async def wire(
             partial(prefetch, core_settings.provided, fetcher, launcher, docker),
         )
     )
+    _serve_image_lookups(stack, shell, launcher, docker)
 
     docker_saved, others = containerizers.split(
         recovered.containers,
@@ -342,6 +344,17 @@ def _templates(
     templates = Templates(shell.core.state, router, shell, services, download)
     stack.push_async_callback(templates.close)
     return templates
+
+
+def _serve_image_lookups(
+    stack: contextlib.AsyncExitStack,
+    shell: Shell,
+    launcher: Launcher,
+    docker: DockerLauncher | None,
+) -> None:
+    lookups = ImageLookups(shell, launcher, docker)
+    stack.push_async_callback(lookups.close)
+    shell.use_image_lookups(lookups.start)
 
 
 def _nested_containers(

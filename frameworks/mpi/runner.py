@@ -407,7 +407,7 @@ class Runner:
             self._finish(JobResult(LOST, str(error)))
             return
         for task in tasks:
-            pin(task.container, self._image_digest, has_peers=True)
+            pin(task.container, self._image_digest)
         if self._shared is not None:
             self._commit(attempt, tasks)
             return

@@ -1,7 +1,7 @@
 """Keep all tasks of a run on one version of an image, even if its tag moves.
 
-Agents report the digest that each task started with. The scheduler records the first digest of a
-run, and pins all later tasks to it.
+Agents report the digest that each task started with. A scheduler that has not looked up the digest
+in advance (see `image_lookups`) records the first one of a run, and pins all later tasks to it.
 """
 
 from __future__ import annotations
@@ -11,20 +11,27 @@ from typing import Final
 from mesos_py.model.images import has_image, image_name
 from mesos_py.v1.types_pb2 import ContainerInfo
 
+# How long a launch that has a stored copy of its image waits for the registry to begin answering.
+REFRESH_PATIENCE_S: Final = 10.0
 _SHOWN_CHARS: Final = len("sha256:") + 12
 
 
-def pin(container: ContainerInfo, digest: str, *, has_peers: bool) -> None:
+def names_tag(container: ContainerInfo | None) -> bool:
+    """Return whether a container names its image by a tag, which can move, and not by a digest."""
+    return container is not None and has_image(container) and "@" not in image_name(container)
+
+
+def pin(container: ContainerInfo, digest: str) -> None:
     """Make a container run the image version `digest`.
 
-    `digest` is "" if no task of the run has reported its digest yet.
+    `digest` is "" if the run has no digest yet.
     """
-    if not has_image(container) or "@" in image_name(container):
+    if not names_tag(container):
         return
     if digest:
         container.image_digest = digest
-    elif has_peers:
-        # Make the agent look up the tag in the image registry, so that all tasks get the current
+    else:
+        # Make the agent look up the tag in the image registry, so that the run gets the current
         # image. A cached image may be outdated, and other agents may be unable to pull it.
         container.refresh_image = True
 
@@ -42,7 +49,7 @@ def pinned_name(name: str, digest: str) -> str:
 
 def explain_pin(name: str) -> str:
     """Return a note for a failed pull that explains why the image was pinned to a digest."""
-    return f"the run is pinned to this digest of {name!r} because its first task started with it"
+    return f"the run is pinned to this digest of {name!r}, wherever the tag points now"
 
 
 def short_digest(digest: str) -> str:

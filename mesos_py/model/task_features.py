@@ -22,6 +22,7 @@ TASK_FEATURES: Final = (
     "health.host",
     "health.restart_after",
     "sidecars.before",
+    "image_lookup",
 )
 # The features that the agent provides around a command, but not inside an executor.
 _OF_COMMAND_TASKS: Final = ("setup", "sidecars", "templates", "terminal", "venv", "outputs")

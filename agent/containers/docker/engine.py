@@ -16,6 +16,7 @@ import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
+from urllib.parse import quote
 
 import aiohttp
 import docker
@@ -211,6 +212,20 @@ class Engine:
                 return None
             raise
         return sorted(found.get("RepoDigests") or ())
+
+    async def registry_digest(self, image: str) -> str:
+        """Have dockerd ask the registry for an image's digest. The caller must limit the time.
+
+        The SDK's `inspect_distribution` would occupy a thread for as long as a registry hangs.
+        """
+        if ".." in image.split("/"):
+            raise EngineRejected(400, "invalid reference format")
+        repository, _ = parse_repository_tag(image)
+        headers = await self._in_thread(lambda: _credentials(self._settings, repository))
+        path = f"/distribution/{quote(image, safe='/:@')}/json"
+        async with self._stream("GET", path, {}, headers) as response:
+            found = _object(await response.read())
+        return str((found.get("Descriptor") or {}).get("digest", ""))
 
     # ---- Streams -------------------------------------------------------------------
 

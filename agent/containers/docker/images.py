@@ -15,6 +15,7 @@ from agent.sharing.requester import NOBODY, Requester
 from agent.sharing.slots import FairSlots
 from mesos_py.errors import Refused, Unavailable
 from mesos_py.model.image_digests import (
+    REFRESH_PATIENCE_S,
     explain_pin,
     pinned_name,
     repository_of,
@@ -74,6 +75,8 @@ class ImagePuller:
         self._engine = engine
         self._settings = settings
         self._slots = FairSlots(MAX_PULLS)
+        # Lookups have their own limit, so that they do not wait for downloads.
+        self._lookup_slots = FairSlots(MAX_PULLS)
 
     async def ensure(self, info: ContainerInfo, requester: Requester = NOBODY) -> LocalImage:
         """Pull a container's image if the policy requires it. Raises Refused or Unavailable."""
@@ -83,7 +86,9 @@ class ImagePuller:
             # An image without a digest was built or loaded on this agent, and a pull must not
             # replace it.
             if info.refresh_image and "@" not in name and policy != "never" and found.digest:
-                return await self._refresh(name, requester) or found
+                async with self._slot(name, requester):
+                    await self._update_tag(name, requester)
+                return await self._find(name, requester) or found
             return found
         if policy == "never":
             text = f"image {name!r} is not on this agent, and pulling is disabled"
@@ -101,7 +106,30 @@ class ImagePuller:
                     raise
                 kind = Refused if isinstance(error, Refused) else Unavailable
                 raise kind(f"{error}; {explain_pin(info.docker.image)}", image=name) from None
+            if info.image_digest:
+                # A pull by digest sets no tag, which launches need if the registry goes down.
+                await self._update_tag(info.docker.image, requester, info.image_digest)
         return await self._find(name, requester) or LocalImage(name, info.image_digest)
+
+    async def current_digest(self, info: ContainerInfo, requester: Requester) -> str:
+        """Return the digest that a pull would get now. Raises Refused or Unavailable.
+
+        The caller must limit the time.
+        """
+        name = info.docker.image
+        policy = "always" if info.docker.force_pull_image else self._settings.pull_policy
+        if policy == "never":
+            raise Refused("pulling is disabled")
+        async with self._lookup_slots.hold(requester.tenant, lambda: None):
+            try:
+                # Ask the registry first, because that call validates the name.
+                digest = await self._engine.registry_digest(name)
+            except (EngineRejected, EngineUnreachable) as error:
+                raise Unavailable(str(error)) from None
+            found = None if policy == "always" else await self._find(name, requester)
+        if found is not None and not found.digest:
+            raise Refused("the agent's copy was built or loaded there")
+        return digest
 
     async def _find_copy(self, info: ContainerInfo, requester: Requester) -> LocalImage | None:
         found = await self._find(pinned_name(info.docker.image, info.image_digest), requester)
@@ -122,15 +150,20 @@ class ImagePuller:
         exact = name if "@" in name else next(own, name)
         return LocalImage(exact, exact.partition("@")[2])
 
-    async def _refresh(self, name: str, requester: Requester) -> LocalImage | None:
-        """Pull a cached tag again, without retries. Return None if the pull fails."""
+    async def _update_tag(self, name: str, requester: Requester, only_to: str = "") -> None:
+        """Try once to pull a tag, and log a failure. The caller must hold a slot.
+
+        With `only_to`, the tag is pulled only if it points to that digest.
+        """
         try:
-            async with self._slot(name, requester), asyncio.timeout(self._settings.pull_timeout_s):
-                await self._pull(name, requester, Progress())
+            # Give up early on a registry that hangs, because the launch can do without this pull.
+            async with asyncio.timeout(REFRESH_PATIENCE_S):
+                digest = await self._engine.registry_digest(name)
+            if only_to in ("", digest):
+                async with asyncio.timeout(self._settings.pull_timeout_s):
+                    await self._pull(name, requester, Progress())
         except (EngineRejected, EngineUnreachable, TimeoutError) as error:
             log.warning("cannot refresh image; using the cached copy", image=name, error=error)
-            return None
-        return await self._find(name, requester)
 
     def _slot(
         self, name: str, requester: Requester

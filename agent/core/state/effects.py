@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from agent.core.state.device_edits import NO_EDITS, Edits
 from agent.core.state.volume_mounts import VolumeMount, without_volumes
 from mesos_py.model.check_specs import Probe
+from mesos_py.model.image_lookups import Lookup
 from mesos_py.model.successors import Prepare
 from mesos_py.model.templates import Refresh
 from mesos_py.resources import Resources
@@ -185,6 +186,14 @@ class PrepareSuccessor:
 
 
 @dataclass(slots=True)
+class LookUpImage:
+    """Effect that asks a registry where a tag points, and sends the answer to the scheduler."""
+
+    framework_id: str
+    lookup: Lookup
+
+
+@dataclass(slots=True)
 class RefreshTemplates:
     """Effect that re-renders a running task's templates, and sends the result to its scheduler."""
 
@@ -279,6 +288,7 @@ type Effect = (
     | KillContainer
     | SignalContainer
     | PrepareSuccessor
+    | LookUpImage
     | RefreshTemplates
     | ForgetContainer
     | UpdateContainer

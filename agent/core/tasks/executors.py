@@ -7,13 +7,20 @@ import math
 from collections.abc import Iterable
 
 from agent.core.state.agent_state import AgentState
-from agent.core.state.effects import ExecutorKey, LinkVolumes, SendExecutor, UpdateContainer
+from agent.core.state.effects import (
+    ExecutorKey,
+    LinkVolumes,
+    LookUpImage,
+    SendExecutor,
+    UpdateContainer,
+)
 from agent.core.state.records import Cause, Executor, Exit, Task
 from agent.core.state.volume_mounts import mounts_in, without_volumes
 from agent.core.tasks import check_schedule, completion_deadline, templates
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
-from mesos_py.model import successors
+from mesos_py.errors import InvalidValue
+from mesos_py.model import image_lookups, successors
 from mesos_py.model.stopping import grace_of
 from mesos_py.model.task_states import TERMINAL, is_terminal
 from mesos_py.model.templates import EXECUTOR_ID as TEMPLATES_EXECUTOR_ID
@@ -355,6 +362,12 @@ def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
 
 def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:
     """Forward a framework message to the executor, or drop it if that is not connected."""
+    if key[1] == image_lookups.EXECUTOR_ID:
+        try:
+            s.effects.append(LookUpImage(key[0], image_lookups.decode_lookup(data)))
+        except InvalidValue:
+            s.drop("invalid image lookup", framework=key[0])
+        return
     executor = s.executors.get(key)
     if executor is None and key[1] == successors.EXECUTOR_ID:
         templates.on_successor(s, key[0], data)

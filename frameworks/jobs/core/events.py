@@ -26,6 +26,7 @@ from frameworks.jobs.core.state import results
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.records import Attempt, Job, Revocation
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
+from frameworks.jobs.core.submissions import image_tags
 from mesos_py.base.human_units import format_duration
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cell.refusals import ELSEWHERE_S
@@ -67,7 +68,8 @@ def on_status(s: State, framework: Framework, link: Link, status: TaskStatus) ->
     job = framework.tasks.get(task_id) or returns.take_back(s, framework, status)
     if job is not None and (digest := status.container_status.image_digest):
         runs.on_image_digest(s, job, job.attempts[task_id], digest)
-    if job is not None and status.venv_versions.python:
+    if job is not None:
+        image_tags.on_status(s, job, status)
         pins.on_versions(s, job, job.attempts[task_id], status.venv_versions)
     has_run = status.state in (states.TASK_RUNNING, states.TASK_FINISHED)
     if job is not None and (has_run or status.HasField("exit_status")):

@@ -31,11 +31,13 @@ from frameworks.jobs.core.submissions import (
     deadlines,
     endings,
     holds,
+    image_tags,
     sources,
 )
 from frameworks.jobs.core.templates import inputs, refreshes
 from mesos_py.allocation import Outlook
 from mesos_py.base.clock import Clock
+from mesos_py.model import image_lookups
 from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.security.caller import Policy
 from mesos_py.v1.cell_pb2 import Watch
@@ -265,6 +267,7 @@ class JobScheduler:
             repeats.withhold(s, job)
             inputs.publish(s, job)
             inputs.supply(s, job)
+            image_tags.resolve(s, job)
             conditions.withhold(s, job)
             conditions.wait_for_namesakes(s, job)
             holds.withhold(s, job)
@@ -309,7 +312,10 @@ class JobScheduler:
         elif event.type == Event.RESCIND_INVERSE_OFFER:
             events.on_rescind(s, framework, event.rescind_inverse_offer.inverse_offer_id.value)
         elif event.type == Event.MESSAGE:
-            refreshes.on_message(s, framework, event.message)
+            if event.message.executor_id.value == image_lookups.EXECUTOR_ID:
+                image_tags.on_answer(s, event.message)
+            else:
+                refreshes.on_message(s, framework, event.message)
         elif event.type == Event.OFFERS:
             link.session.decline([offer.id.value for offer in event.offers.offers], None)
         elif event.type == Event.SUBSCRIBED:

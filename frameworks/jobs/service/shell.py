@@ -14,6 +14,7 @@ from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.marathon.api import adapter, calls
 from frameworks.jobs.service.courier import Courier
+from frameworks.jobs.service.pending_submissions import PendingSubmissions
 from frameworks.jobs.service.polls import LongPolls, poll_key, response_for
 from mesos_py.base.clock import Clock
 from mesos_py.config import textfiles
@@ -63,6 +64,7 @@ class Shell:
         self._acl_changes = 0
         self._marathon = adapter.Adapter(self._core.state, first.start.records)
         self._polls = LongPolls(self._handle, self._changes, clock)
+        self._submissions = PendingSubmissions(self._core.state)
 
     def _changes(self) -> int:
         return self._core.changes + self._marathon.changes + self._acl_changes
@@ -99,6 +101,7 @@ class Shell:
         self._polls.cancel(message.cancelled)
         self._answer(message.requests, output)
         self._step(output)
+        output.replies.extend(self._submissions.finished())
         output.replies.extend(self._polls.finished())
         output.audit.extend(json.dumps(record, default=str) for record in self._audit)
         self._audit.clear()
@@ -114,6 +117,8 @@ class Shell:
                 shared[key].ids.append(forwarded.id)
             elif not self._polls.join(forwarded):
                 result = self._handle(forwarded)
+                if self._submissions.hold(forwarded, result):
+                    continue
                 if not self._polls.hold(forwarded, result):
                     reply = output.replies.add(ids=[forwarded.id], response=response_for(result))
                     if AFTER in forwarded.request.query:

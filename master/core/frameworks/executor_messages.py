@@ -5,8 +5,8 @@ from __future__ import annotations
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework
 from mesos_py.base.clock import Now
-from mesos_py.errors import Forbidden, NotFound
-from mesos_py.model import successors
+from mesos_py.errors import Forbidden, InvalidValue, NotFound
+from mesos_py.model import image_lookups, successors
 from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -23,7 +23,9 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
         return
     executor = framework.executors.get((agent.agent_id, call.executor_id.value))
     try:
-        if executor is not None:
+        if call.executor_id.value == image_lookups.EXECUTOR_ID:
+            _authorize_lookup(c, framework, agent, call.data, now)
+        elif executor is not None:
             # Require RUN_TASKS, because a message could make the executor run any code as its Unix
             # user.
             framework.caller.require(Action.RUN_TASKS, framework.user_of(executor))
@@ -35,7 +37,7 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
         elif c.lingers(agent.agent_id, framework.framework_id, "executor", call.executor_id.value):
             # The executor belongs to a removed framework that had this ID.
             raise NotFound("executor", call.executor_id.value, f"not on agent {agent.agent_id!r}")
-    except (Forbidden, NotFound) as refusal:
+    except (Forbidden, InvalidValue, NotFound) as refusal:
         c.refuse_call(framework, sched.Call.MESSAGE, refusal, now)
         return
     command = agent_pb2.Event.ExecutorMessage(
@@ -45,6 +47,19 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
     )
     event = agent_pb2.Event(type=agent_pb2.Event.EXECUTOR_MESSAGE, executor_message=command)
     c.to_agent(agent, event)
+
+
+def _authorize_lookup(
+    c: Cluster, framework: Framework, agent: Agent, data: bytes, now: Now
+) -> None:
+    """Require what a pull would, because a lookup uses the agent's network and credentials."""
+    framework.caller.require(Action.RUN_TASKS, image_lookups.decode_lookup(data).user)
+    if not agent.why_inactive and c.ledger.has(agent.agent_id):
+        for role in framework.allowed_roles:
+            gate = c.allocator.claim_gate(framework.framework_id, role, c.ledger, now.monotonic_s)
+            if gate is not None and gate.excludes(agent.agent_id) is None:
+                return
+    raise InvalidValue("agent_id", agent.agent_id, "takes no tasks of this framework")
 
 
 def from_executor(c: Cluster, agent: Agent, call: agent_pb2.Call.ExecutorMessage) -> None:

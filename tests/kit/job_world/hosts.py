@@ -14,7 +14,7 @@ from agent.core.tasks import images
 from agent.core.tasks.environment import command_variables
 from agent.templates.rendering import render_all
 from mesos_py.base.consumption import Consumption
-from mesos_py.model import templates
+from mesos_py.model import image_lookups, templates
 from mesos_py.model.task_features import TASK_FEATURES
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -135,11 +135,13 @@ class Host:
         self.cluster, self.name = cluster, name
         self.attributes = {"hostname": name} | {k: str(v) for k, v in attributes.items()}
         self.link = None
-        self.partitioned = self.broken = self.full = False
+        self.partitioned = self.broken = self.full = self.has_local_build = False
         self._info = _agent_info(name, resources, attributes)
         self._checkpoint, self._processes = {}, {}
         # The digest that every tag has on this host, and how long a pull takes.
         self.image_digest, self.pull_s = "", 0
+        # The lookups of tags so far, how long the next one takes, and why it fails.
+        self.lookups, self.lookup_s, self.lookup_problem = [], 0.1, ""
         self._timer_s = math.inf
         self._boot()
 
@@ -169,6 +171,13 @@ class Host:
     def advertise_runtimes(self, *names):
         """Register again with these image runtimes."""
         self._info.image_runtimes.CopyFrom(pb.AgentInfo.ImageRuntimes(names=names))
+        self.partition()
+        self.heal()
+        self.cluster.run_for(1)
+
+    def drop_feature(self, name):
+        """Register again without one of the task features, like an older agent."""
+        self._info.task_features.remove(name)
         self.partition()
         self.heal()
         self.cluster.run_for(1)
@@ -278,6 +287,9 @@ class Host:
             case effects.PrepareSuccessor(container_id, request):
                 delay_s = self.pull_s if request.downloads else 0
                 self._later(delay_s, self._prepare, self._processes[container_id], request)
+            case effects.LookUpImage(framework_id, lookup):
+                self.lookups.append(lookup)
+                self.cluster.after(self.lookup_s, lambda: self._look_up(framework_id, lookup))
             case effects.StartProbe(container_id) if container_id in self._processes:
                 self._later(0, self._probe, self._processes[container_id], effect)
 
@@ -306,6 +318,8 @@ class Host:
             return
         process.started_s = self.cluster.loop.now_s
         process.image_digest = process.info.container.image_digest or self.image_digest
+        if self.has_local_build:
+            process.image_digest = ""
         self._core.on_image_resolved(container_id, process.image_digest)
         self._input(self._core.on_container_started, container_id, 100)
         program = Program(run_s=0.1, code=1) if self.broken else process.program
@@ -337,6 +351,12 @@ class Host:
     def _answer(self, process, result):
         key = process.spec.framework_id, templates.EXECUTOR_ID
         data = templates.encode({process.task_id: result})
+        self._input(lambda _: self._core.on_executor_message(key, data))
+
+    def _look_up(self, framework_id, lookup):
+        problem = self.lookup_problem or ("" if self.image_digest else "manifest unknown")
+        answer = image_lookups.Answer(lookup.token, "" if problem else self.image_digest, problem)
+        key, data = (framework_id, image_lookups.EXECUTOR_ID), image_lookups.encode_answer(answer)
         self._input(lambda _: self._core.on_executor_message(key, data))
 
     def _probe(self, process, probe):

@@ -276,7 +276,7 @@ async def test_missing_docker_image_is_pulled(here, dockerd):
 
 async def test_pulled_image_runs_by_tag_and_by_digest_while_the_registry_is_down(here, dockerd):
     async def run(name, digest=""):
-        pin(info := container_info(image=image), digest, has_peers=True)
+        pin(info := container_info(image=image), digest)
         here.launcher.launch(container_spec("true", container_id=name, container=info))
         assert await ended(here, name) == OK
         return here.listener.digests[name]

@@ -6,6 +6,7 @@ import pytest
 
 from tests.kit.cluster import Cluster
 from tests.kit.images import FLAGS, NEEDS
+from tests.kit.moving_tag import check_moving_tag
 from tests.kit.registry import Registry
 
 pytestmark = pytest.mark.needs(*NEEDS)
@@ -27,6 +28,12 @@ def test_gang_runs_the_current_tag_and_retries_while_the_registry_is_down(tmp_pa
             registry.push("app", config={"Env": ["CODE=new"]})
             assert run(*gang, "echo $CODE") == ["new"] * 2
         assert run(*gang, "--retry", "1", "[ $MESOS_PY_ATTEMPT = 1 ] && echo $CODE") == ["new"] * 2
+
+
+def test_runc_submission_runs_the_version_that_its_tag_had_when_submitted(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent(**FLAGS)
+        check_moving_tag(cluster, lambda function: function())
 
 
 @pytest.mark.extended

@@ -33,6 +33,7 @@ from agent.sharing.requester import NOBODY, Requester
 from agent.sharing.stored import Stored
 from mesos_py.config import textfiles
 from mesos_py.errors import MesosPyError, Refused, Unavailable
+from mesos_py.model.image_lookups import TIMEOUT_S as LOOKUP_TIMEOUT_S
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -61,6 +62,8 @@ class _Pull:
     tenant: str
     proof: Proof
     login: Login | None
+    # For a pull by digest, the tag that the digest was resolved from, if any.
+    tag: Reference | None
     task: asyncio.Task[Image] = field(init=False)
     # The image's digest, or "" until the manifest has been downloaded.
     digest: str = ""
@@ -162,6 +165,8 @@ class ImageStore:
         credentials: bytes | None,
         cached: bool,
         may_pull: bool = True,
+        tag: str = "",
+        patience_s: float | None = None,
         requester: Requester = NOBODY,
     ) -> Image:
         """Return an image, and protect it from garbage collection until `release` is called.
@@ -169,6 +174,9 @@ class ImageStore:
         `credentials` is the task's Docker config.json. If `cached` is false, the registry is always
         contacted. Raises Refused if the registry is needed but `may_pull` is false, or another
         MesosPyError on failure. A failed call needs no `release`.
+
+        If `name` has a digest, `tag` can give the name that the digest was resolved from. If
+        `patience_s` is set, the call fails unless the manifest arrives within that time.
         """
         reference = parse_reference(name, self._registry)
         policy = self._policy if cached else "always"
@@ -177,7 +185,7 @@ class ImageStore:
             login = await self._login(reference, credentials)
             if self._collector is None:
                 raise Unavailable("the image store is not running")
-            proof = Proof(reference, login.fingerprint(self._salt) if login else ANONYMOUS)
+            proof = self._proof(reference, login)
             if policy != "always" and (record := self._cache.catalog.find(proof)):
                 self._hits.inc()
                 image = self._image(record, record.source_digest(proof))
@@ -187,7 +195,9 @@ class ImageStore:
                     "and pulling is disabled"
                 )
             else:
-                image = await self._join(proof, login, requester, fresh=policy == "always")
+                tagged = parse_reference(tag, self._registry) if tag else None
+                wanted = _Pull(requester.tenant, proof, login, tagged)
+                image = await self._join(wanted, requester, patience_s, fresh=policy == "always")
             if container_id not in self._pins:
                 raise Refused(f"the container was destroyed while it waited for image {name!r}")
             self._pins[container_id] = image.digest
@@ -196,6 +206,21 @@ class ImageStore:
                 del self._pins[container_id]
         self._cache.touch(image.digest, requester.tenant)
         return image
+
+    async def has(self, name: str, *, credentials: bytes | None) -> bool:
+        """Return whether `acquire` would find a stored image. Raises MesosPyError."""
+        reference = parse_reference(name, self._registry)
+        proof = self._proof(reference, await self._login(reference, credentials))
+        return self._cache.catalog.find(proof) is not None
+
+    async def look_up(self, name: str, *, credentials: bytes | None, requester: Requester) -> str:
+        """Ask the registry for the digest of a tag. Raises MesosPyError or OSError.
+
+        The caller must check the pull policy and limit the time.
+        """
+        reference = parse_reference(name, self._registry)
+        login = await self._login(reference, credentials)
+        return await self._resolver.digest(reference, login, requester)
 
     def release(self, container_id: str) -> None:
         """Unpin a container's image, if it has one."""
@@ -250,6 +275,9 @@ class ImageStore:
     def _image(self, record: Record, source_digest: str) -> Image:
         return Image(record.digest, self._directory.trees(record), record.config, source_digest)
 
+    def _proof(self, reference: Reference, login: Login | None) -> Proof:
+        return Proof(reference, login.fingerprint(self._salt) if login else ANONYMOUS)
+
     def _pinned(self) -> set[str]:
         return {*self._pins.values(), *(each.digest for each in self._pulls)}
 
@@ -264,22 +292,26 @@ class ImageStore:
         return None if config is None else select_login(config, reference, "--docker-config")
 
     async def _join(
-        self, proof: Proof, login: Login | None, requester: Requester, *, fresh: bool
+        self, wanted: _Pull, requester: Requester, patience_s: float | None, *, fresh: bool
     ) -> Image:
-        """Start or join a shared pull, and return its image.
+        """Start the pull `wanted` or join an equal one, and return its image.
 
         The caller must pin the image before its next `await`, or the image could be
         garbage-collected.
         """
-        pull = self._joinable.get((requester.tenant, proof))
+        proof = wanted.proof
+        pull = self._joinable.get((wanted.tenant, proof))
         # A `fresh` request cannot join a pull that has already resolved the tag, because the tag
         # may have moved since.
         if pull is None or (fresh and pull.digest):
-            pull = self._start_pull(requester.tenant, proof, login)
+            pull = self._start_pull(wanted)
         pull.waiters.append(requester)
         try:
             if pull.step:
                 requester.report_wait(pull.step)
+            await asyncio.wait([pull.task], timeout=patience_s)
+            if not (pull.task.done() or pull.digest):
+                raise Unavailable(f"no manifest arrived within {patience_s:g} s")
             await asyncio.wait([pull.task])
         finally:
             pull.waiters.remove(requester)
@@ -290,8 +322,8 @@ class ImageStore:
             raise Unavailable(f"cannot pull image '{proof.reference}': the agent is stopping")
         return pull.task.result()
 
-    def _start_pull(self, tenant: str, proof: Proof, login: Login | None) -> _Pull:
-        pull = self._joinable[tenant, proof] = _Pull(tenant, proof, login)
+    def _start_pull(self, pull: _Pull) -> _Pull:
+        self._joinable[pull.tenant, pull.proof] = pull
         pull.task = asyncio.create_task(self._run(pull))
         pull.task.add_done_callback(lambda _: self._forget(pull))
         self._pulls.add(pull)
@@ -336,12 +368,22 @@ class ImageStore:
                 each.superseded = True
             if pull.superseded:
                 proof = proof.at(proof.source)
+            elif pull.tag and await self._points_to(pull.tag, proof.source, pull):
+                # Store the image under its tag too, for launches that cannot reach the registry.
+                proof = replace(proof, reference=pull.tag)
             record = await self._cache.add(record, proof, pull.tenant, staging)
         self._results.labels("downloaded" if staging else "verified").inc()
         if staging:
             self._pull_time.inc(time.monotonic() - started)
             log.info("pulled", image=str(reference), size_bytes=record.size_bytes)
         return self._image(record, proof.source)
+
+    async def _points_to(self, tag: Reference, digest: str, pull: _Pull) -> bool:
+        with contextlib.suppress(MesosPyError, OSError):
+            async with asyncio.timeout(LOOKUP_TIMEOUT_S):
+                requester = Requester(pull.tenant)
+                return await self._resolver.digest(tag, pull.login, requester) == digest
+        return False
 
     def _explain(self, error: Exception) -> str:
         if is_no_space(error):

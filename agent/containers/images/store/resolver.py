@@ -68,6 +68,14 @@ class Resolver:
             requester.report_wait(f"pulling image '{name}': fetching its manifest")
             return await self._search(name, login)
 
+    async def digest(self, name: Reference, login: Login | None, requester: Requester) -> str:
+        """Return the digest that a tag points to, with one request. Raises MesosPyError or OSError.
+
+        The caller must limit the time.
+        """
+        async with self._slots.hold(name, requester):
+            return manifests.digest_of(await self._tools.manifest(name, login))
+
     async def _search(self, name: Reference, login: Login | None) -> Resolved:
         """Find the manifest for this platform, searching nested image indexes depth first."""
         pending, source_digest = [name], ""

@@ -74,7 +74,8 @@ def _results(job: Job) -> str:
 
 def _warning(s: State, job: Job) -> str:
     found = [refreshes.describe_problems(job), job.undelivered]
-    found.append(job.last_run.outputs_warning if job.last_run else "")
+    if (run := job.last_run) is not None:
+        found += [run.outputs_warning, run.image_warning]
     if s.rewind.id:
         found.append(repeats.describe(s, job) if job.type == BATCH else adoption.describe(job))
     return "; ".join(filter(None, found))

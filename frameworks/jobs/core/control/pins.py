@@ -17,7 +17,7 @@ from mesos_py.v1.types_pb2 import VenvVersions
 def on_versions(s: State, job: Job, attempt: Attempt, reported: VenvVersions) -> None:
     """Store the first versions that a run's task reports, and restart a task that has others."""
     run = job.runs.get(attempt.run)
-    if run is None or attempt.stopping:
+    if run is None or attempt.stopping or not reported.python:
         return
     if not run.python:
         run.python, run.packages = reported.python, list(reported.packages)

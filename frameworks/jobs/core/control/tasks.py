@@ -144,8 +144,7 @@ def template_for(job: Job, want: Want) -> TaskInfo:
     if want.endpoints:
         info.templates.endpoints = want.endpoints
     if run is not None:
-        has_peers = run.instances > 1 or want.version.spec.task.start_gang is not None
-        pin(info.container, run.image_digest, has_peers=has_peers)
+        pin(info.container, run.image_digest)
         if run.python:
             info.venv_versions.python = run.python
             info.venv_versions.packages.extend(run.packages)

@@ -424,8 +424,10 @@ class Run:
     backfill: bool = False
     # Whether the run started while the clock was hours ahead. Its scheduled time may run again.
     premature: bool = False
-    # The first image digest that a task of the run reported, to which later tasks are pinned.
+    # The digest that the tasks are pinned to, and the state of `submissions.image_tags`.
     image_digest: str = ""
+    is_resolving: bool = False
+    image_warning: str = ""
     # Three packed `index_sets`. `selection` has the indices to run, or is None for all. `unlisted`
     # has the failed indices that `failed_indices` omits. `cancelled` has the indices that were
     # cancelled, or were unfinished when the run ended.

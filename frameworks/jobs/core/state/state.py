@@ -20,6 +20,7 @@ from frameworks.jobs.core.state.records import Account, Attempt, Job, Trail, Ver
 from frameworks.jobs.core.state.rewind import Rewind
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.shared_files import SharedFiles
+from frameworks.jobs.core.state.tag_search import TagSearch
 from frameworks.jobs.core.state.volumes import Locations
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
@@ -94,6 +95,7 @@ class State:
             those templates.
         gated: The services and system jobs whose updates wait for the jobs in `after`.
         boosted: The batch jobs that have inherited the `Rank` of a job in `gated`.
+        tag_searches: The submissions whose image tags are being resolved.
         time_limits: The time limits that role policies set, by role.
         size_bounds: The agents and role policies that limit the default size of a task.
         round: The number of completed scheduling rounds, whose writes are all durable.
@@ -131,6 +133,7 @@ class State:
         self.absent_agents: set[str] = set()
         # For each task whose outputs an agent could not fetch: since when, and when to try again.
         self.unavailable_outputs: dict[str, tuple[float, float]] = {}
+        self.tag_searches: dict[Job, TagSearch] = {}
         self.is_disk_full = False
         # The names of the master's uploads, if the master has listed them for this round.
         self.stored_uploads: set[str] | None = None

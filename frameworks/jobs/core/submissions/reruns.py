@@ -78,9 +78,12 @@ def rerun(s: State, job: Job, run: Run, chosen: int) -> None:
 
 def _reopen(s: State, job: Job, run: Run) -> None:
     attempts.drop_retries(s, job, [r for r in job.retries.values() if r.run == run.number])
-    earlier = job.versions.get(run.version)
-    if earlier is None or not earlier.runs_like(job.current):
-        run.image_digest, run.python, run.packages = "", "", ()
+    # The run's versions belong to the image and the files that the job had before.
+    old = job.versions.get(run.version)
+    if old is None or old.document.get("image") != job.current.document.get("image"):
+        run.image_digest = run.image_warning = ""
+    if old is None or not old.runs_like(job.current):
+        run.python, run.packages = "", ()
     run.state, run.end_s, run.version = "running", None, job.current.number
     s.ended.discard(job)
     if run.submission is not None:

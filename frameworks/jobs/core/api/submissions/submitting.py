@@ -23,7 +23,7 @@ from frameworks.jobs.core.state import naming, recipes, shared_files, store
 from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
-from frameworks.jobs.core.submissions import conditions, endings, holds, sources
+from frameworks.jobs.core.submissions import conditions, endings, holds, image_tags, sources
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from frameworks.jobs.protocol import FieldWarning, field_of
 from mesos_py.base.ids import check_role
@@ -115,6 +115,7 @@ def submit(
         s.save(job, run)
     s.ledger.add(submission, job)
     endings.activate(s, submission)
+    image_tags.begin(s, job)
     changes.finish(s, caller, job, "apply", outcome)
     news = results.take_news(s, submission.payer)
     return {"number": submission.number, "job": job.name} | _warning_keys(

@@ -12,6 +12,7 @@ from frameworks.jobs.core.state.records import Attempt, Job, task_prefix_of
 from frameworks.jobs.core.state.results import describe_files, usage_view
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN, Submission
+from frameworks.jobs.core.submissions import image_tags
 from frameworks.jobs.core.submissions.progress import ENDED, Progress
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.model.run_states import QUEUED, RunState
@@ -63,7 +64,8 @@ class Viewer:
             first = max(progress.absent.values(), key=lambda each: each.lost_s)
             view["message"] = waits.absence(progress.job, first)
         job = self._s.ledger.job_of(submission)
-        if any(warnings := (submission.outputs_warning, job.undelivered if job else "")):
+        undelivered = job.undelivered if job else ""
+        if any(warnings := (submission.outputs_warning, undelivered, image_tags.warning(job))):
             view["warning"] = "; ".join(filter(None, warnings))
         if submission.left and submission.end_s is not None:
             view["results"] = describe_files(submission)
@@ -122,7 +124,7 @@ class DeltaViewer(Viewer):
         job = self._s.ledger.job_of(submission)
         if job is None or job.attempts or job.wants or not job.waits or job.runs[RUN].end_s:
             return None
-        return job.waits[-1][2:], job.undelivered, _LINE_FIELDS(submission)
+        return job.waits[-1][2:], job.undelivered, image_tags.warning(job), _LINE_FIELDS(submission)
 
 
 def header(submission: Submission) -> Json:

@@ -21,6 +21,13 @@ class FakeEngine:
     async def repo_digests(self, image):
         return self.local.get(image)
 
+    async def registry_digest(self, image):
+        if image.startswith("hung"):
+            await asyncio.Event().wait()
+        if image not in self.remote:
+            raise EngineRejected(500, "connection refused")
+        return self.remote[image][0].partition("@")[2]
+
     async def pull(self, image):
         if image.startswith("slow"):
             await asyncio.Event().wait()
@@ -49,14 +56,51 @@ BUILT = {"app:1": ()}
 )
 async def test_gang_member_gets_the_expected_image(local, remote, policy, digest, expected):
     puller = ImagePuller(FakeEngine(local, remote), DockerSettings(pull_policy=policy))
-    pin(container := docker_container("app:1"), digest, has_peers=True)
+    pin(container := docker_container("app:1"), digest)
     assert await puller.ensure(container) == expected
+
+
+@pytest.mark.parametrize(("tag", "expected"), [("app@new", "app@new"), ("app@newer", "app@old")])
+async def test_pull_of_a_pinned_digest_moves_the_tag_only_if_the_registry_agrees(tag, expected):
+    engine = FakeEngine(OLD, NEW | {"app:1": (tag,)})
+    pin(container := docker_container("app:1"), "new")
+    assert (await ImagePuller(engine, DockerSettings()).ensure(container)).digest == "new"
+    assert expected in engine.local["app:1"]
+
+
+async def test_refresh_uses_the_stored_copy_if_the_registry_hangs(monkeypatch):
+    monkeypatch.setattr("agent.containers.docker.images.REFRESH_PATIENCE_S", 0)
+    puller = ImagePuller(FakeEngine({"hung:1": ("hung@old",)}, {}), DockerSettings())
+    pin(container := docker_container("hung:1"), "")
+    assert (await puller.ensure(container)).digest == "old"
+
+
+@pytest.mark.parametrize(
+    ("local", "remote", "policy", "problem"),
+    [
+        (OLD, {}, "missing", "connection refused"),
+        (OLD, NEW, "never", "pulling is disabled"),
+        (BUILT, NEW, "missing", "built or loaded"),
+    ],
+)
+async def test_lookup_fails_if_the_agent_would_not_pull(local, remote, policy, problem):
+    puller = ImagePuller(FakeEngine(local, remote), DockerSettings(pull_policy=policy))
+    with pytest.raises(MesosPyError, match=problem):
+        await puller.current_digest(docker_container("app:1"), Requester("ann"))
+
+
+async def test_lookup_for_a_forced_pull_ignores_the_policy_and_a_local_build():
+    engine = FakeEngine(BUILT, NEW)
+    puller = ImagePuller(engine, DockerSettings(pull_policy="never"))
+    container = docker_container("app:1", force_pull=True)
+    assert await puller.current_digest(container, Requester("ann")) == "new"
+    assert engine.local == BUILT
 
 
 async def test_failed_docker_pull_of_a_pinned_digest_explains_the_pin():
     engine = FakeEngine({}, {})
     engine.pull = Mock(side_effect=EngineRejected(404, "manifest unknown"))
-    pin(container := docker_container("app:1"), "old", has_peers=False)
+    pin(container := docker_container("app:1"), "old")
     with pytest.raises(MesosPyError, match=r"manifest unknown.*pinned to this digest of 'app:1'"):
         await ImagePuller(engine, DockerSettings()).ensure(container)
 

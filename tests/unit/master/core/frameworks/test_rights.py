@@ -4,8 +4,9 @@ import pytest
 
 from master.core import explain
 from master.core.state import owners
+from mesos_py.builders.containers import docker_container
 from mesos_py.errors import InvalidValue
-from mesos_py.model import successors
+from mesos_py.model import image_lookups, successors
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.security.authorization import grants
@@ -157,6 +158,30 @@ def test_successor_messages_are_refused_after_run_tasks_permission_is_withdrawn(
     withdraw(world, Action.RUN_TASKS)
     framework.call(type=Call.MESSAGE, message=message)
     assert [each.code for each in framework.refusals()] == ["forbidden"]
+
+
+def test_an_image_lookup_needs_its_user_and_an_agent_that_the_framework_may_use(world):
+    def look_up(agent, user, data=None):
+        data = data or image_lookups.encode_lookup(
+            image_lookups.Lookup("token", user, docker_container("app"))
+        )
+        message = {"agent_id": agent.info.id, "executor_id": {"value": image_lookups.EXECUTOR_ID}}
+        agent.take()
+        framework.call(type=Call.MESSAGE, message=message | {"data": data})
+        return len(agent.take()), [each.message for each in framework.refusals()]
+
+    shared, for_gpus = world.agent(), world.agent(resources="cpus:4;mem:4096;gpus:1")
+    framework = world.login("ann").framework()
+    assert look_up(shared, "nobody") == (1, [])
+    for agent, data, reason in (
+        (for_gpus, None, "takes no tasks of this framework"),
+        (shared, b"[]", "is not an image lookup"),
+    ):
+        forwarded, [refusal] = look_up(agent, "nobody", data)
+        assert (forwarded, reason in refusal) == (0, True)
+    withdraw(world, Action.RUN_TASKS)
+    forwarded, [refusal] = look_up(shared, "nobody")
+    assert (forwarded, "nobody" in refusal) == (0, True)
 
 
 def test_an_agent_that_may_no_longer_register_is_disconnected(world):
