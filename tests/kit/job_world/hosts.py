@@ -142,6 +142,8 @@ class Host:
         self.image_digest, self.pull_s = "", 0
         # The lookups of tags so far, how long the next one takes, and why it fails.
         self.lookups, self.lookup_s, self.lookup_problem = [], 0.1, ""
+        # What an environment gets on this host, unless its task asks for other versions.
+        self.versions = pb.VenvVersions(python="3.13.1", packages=["torch==2.0"])
         self._timer_s = math.inf
         self._boot()
 
@@ -322,6 +324,8 @@ class Host:
             process.image_digest = ""
         self._core.on_image_resolved(container_id, process.image_digest)
         self._input(self._core.on_container_started, container_id, 100)
+        if process.info.venv and not process.info.HasField("venv_versions"):
+            self._input(self._core.on_venv_built, container_id, self.versions)
         program = Program(run_s=0.1, code=1) if self.broken else process.program
         process.work = program
         self._later(program.run_s, self._finish, process)

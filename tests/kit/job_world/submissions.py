@@ -1,5 +1,6 @@
 """A job world with a client for submissions."""
 
+from mesos_py.model.run_records import read_record
 from tests.kit.job_world.rewinds import RewindWorld
 
 
@@ -11,6 +12,12 @@ class SubmissionWorld(RewindWorld):
 
     def act(self, number, action, **body):
         return self.request("POST", f"/submissions/{number}:{action}", body)["count"]
+
+    def rerun(self, number, **body):
+        return self.request("POST", f"/submissions/{number}:rerun", body)["number"]
+
+    def record(self, number, index=None):
+        return read_record(lambda *call: self.request(*call[:2], **call[2]), number, index)
 
     def listed(self, **query):
         """Return the numbers that the current principal sees."""

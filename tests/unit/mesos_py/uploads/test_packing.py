@@ -90,7 +90,7 @@ def test_client_refuses_exactly_the_links_and_depths_that_the_fetcher_refuses():
             try:
                 Tree(root, 0).symlink(["lib", "link"], target)
             except UnsafeEntry:
-                with pytest.raises(InvalidValue, match=r"outside the sandbox.*\.gitignore"):
+                with pytest.raises(InvalidValue, match=r"outside the sandbox.*--volume PATH:"):
                     scan("lib")
             else:
                 assert "lib/link" in names("lib")

@@ -75,7 +75,8 @@ export function Results(props: { number: number; framework?: string }) {
                 {
                   title: "Run time",
                   class: "number",
-                  cell: (row) => (row.start_time && row.end_time ? period(row.end_time - row.start_time) : "–"),
+                  cell: (row) =>
+                    row.start_time && row.end_time ? period(row.end_time - row.start_time) : "–",
                 },
                 ...usageColumns(records.rows),
               ]}

@@ -82,7 +82,9 @@ export function RecentlyEnded({ owner }: { owner: string | null }) {
       </div>
       <Table
         rows={data.rows}
-        columns={SUBMISSION_COLUMNS.filter(({ title }) => !["Command", owner && "Owner"].includes(title))}
+        columns={SUBMISSION_COLUMNS.filter(
+          ({ title }) => !["Command", owner && "Owner"].includes(title),
+        )}
       />
     </>
   );

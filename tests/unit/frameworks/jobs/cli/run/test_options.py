@@ -353,6 +353,7 @@ def test_only_the_options_about_the_terminal_are_refused_with_detach(cli, tmp_pa
     needs |= dict.fromkeys(["--same", "--prefer-same"], "--gang")
     needs |= dict.fromkeys(layout.SECTIONS["Health checks"].split(), "--health-cmd up")
     needs |= dict.fromkeys(layout.SECTIONS["Container and network"].split()[:-1], "--image i")
+    needs["--grid"] = "--env A={a}"
     values = {
         **dict.fromkeys(["--kill-signal", "--preemption-signal"], "INT"),
         **dict.fromkeys(["--secret-env", "--env"], "PATH"),
@@ -361,7 +362,8 @@ def test_only_the_options_about_the_terminal_are_refused_with_detach(cli, tmp_pa
         "--rlimit": "core=0",
         "--secret-file": "k=config.json",
         "--registry-config": "config.json",
-        "--volume": "/a:/b",
+        "--volume": "/a:b",
+        "--grid": "a=1,2",
         "--network": "none",
         "--containerizer": "runc",
         "--kill-mode": "all",

@@ -76,7 +76,7 @@ def test_ended_jobs_and_queued_submissions_leave_room_for_a_service(world, monke
     assert world.column(1, "state") == ["succeeded"]
     with pytest.raises(NotFound, match="job submissions 1"):
         world.status("job-1")
-    with pytest.raises(Conflict, match="submit it again"):
+    with pytest.raises(Conflict, match="job has been deleted; use `mesos-py job rerun`"):
         world.act(1, "requeue")
 
 

@@ -1,0 +1,22 @@
+"""The table of a sweep's results."""
+
+import csv
+import io
+
+from mesos_py.cli.copying.records import table_of
+
+
+def test_table_keeps_each_value_as_text_and_lets_no_formula_run(tmp_path):
+    plain = ["0.10", "-1e-4", "+3", 'a,"b"\nc', "é"]
+    formulas = ["=1+1", "@A1", "-2+3", " =A1"]
+    indices = [
+        {"index": index, "state": "failed", "parameters": {"v": value}}
+        for index, value in enumerate(plain + formulas)
+    ]
+    (tmp_path / "1").mkdir()
+    rows = list(
+        csv.DictReader(io.StringIO(table_of({"grid": {"v": []}, "indices": indices}, tmp_path)))
+    )
+    assert [each["v"] for each in rows] == plain + [f"'{each}" for each in formulas]
+    assert rows[1] == {"index": "1", "v": "-1e-4", "state": "failed", "folder": "1"}
+    assert rows[0]["folder"] == ""
