@@ -61,4 +61,5 @@ def fill(c: Cluster, message: Input) -> None:
         item.resources.extend(task.resources.to_proto())
         if task.statuses:
             item.statuses.append(task.statuses[-1])
+            task.statuses.add_venv_versions(item.statuses[-1])
     state.reported.clear()

@@ -134,8 +134,9 @@ class EventPublisher:
         update = event.task_updated
         update.framework_id.value = task.framework_id
         update.status.CopyFrom(status)
-        # `data` is private to the framework and may be large.
+        # These fields may be large, and only the framework needs them.
         update.status.ClearField("data")
+        update.status.ClearField("venv_versions")
         update.state = status.state
         self._defer(lambda: event, self._subject(task))
 

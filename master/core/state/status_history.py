@@ -22,23 +22,32 @@ class StatusHistory:
 
     Statuses are stored serialized: a message object takes nine times the memory, and a submessage
     keeps its whole batch alive. Each access returns a new copy.
+
+    Attributes:
+        venv_versions: The serialized field of that name, which only reconciliation needs. The
+            statuses lack it, so that it stays out of listings and of the stored history.
     """
 
-    __slots__ = ("_last", "raw")
+    __slots__ = ("_last", "raw", "venv_versions")
 
     def __init__(self) -> None:
         self.raw: tuple[bytes, ...] = ()
         self._last = -1
+        self.venv_versions = b""
 
     def keep(self, status: pb.TaskStatus, raw: bytes | None = None) -> bool:
         """Store a status without its potentially large `data` field; `raw` is its serialization.
 
         Returns True if it starts a new entry, and False if it replaces one of the same kind.
         """
-        if status.HasField("data"):
+        has_versions = status.HasField("venv_versions")
+        if has_versions:
+            self.venv_versions = status.venv_versions.SerializeToString()
+        if has_versions or status.HasField("data"):
             shown = pb.TaskStatus()
             shown.CopyFrom(status)
             shown.ClearField("data")
+            shown.ClearField("venv_versions")
             raw = shown.SerializeToString()
         elif raw is None:
             raw = status.SerializeToString()
@@ -54,6 +63,11 @@ class StatusHistory:
             kept = kept[:1] + kept[2:]
         self._last, self.raw = kind, (*kept, raw)
         return True
+
+    def add_venv_versions(self, status: pb.TaskStatus) -> None:
+        """Give a status for the task's framework the versions that the task has reported."""
+        if self.venv_versions:
+            status.venv_versions.ParseFromString(self.venv_versions)
 
     def __len__(self) -> int:
         return len(self.raw)

@@ -168,6 +168,7 @@ def _send_known(
             status.check_status.CopyFrom(latest.check_status)
         if latest.HasField("container_status"):
             status.container_status.CopyFrom(latest.container_status)
+    task.statuses.add_venv_versions(status)
     master_updates.annotate(status, task, now)
     return master_updates.send(c, framework, status)
 
