@@ -18,7 +18,6 @@ from agent.os_level.sandbox import closing, open_directory
 from agent.sandboxes.logfile import LogFile
 from agent.sandboxes.result_trees import Tree
 from agent.sandboxes.results import Kept
-from agent.venvs import SHARED_LINK
 from mesos_py.errors import MesosPyError, NotFound, Refused
 from mesos_py.model.output_paths import NOT_WRITTEN
 from mesos_py.model.project_files import VENV
@@ -104,7 +103,7 @@ class Archiver:
         yield _head(Kind.DIRECTORY, name, os.fstat(fd))
         with os.scandir(fd) as entries:
             for entry in entries:
-                if parts or entry.name != VENV or not _is_built_by_agent(fd):
+                if parts or entry.name != VENV or not _has_environment(fd):
                     yield from self._entry(fd, _type_of(entry), [*parts, entry.name], depth + 1)
         yield Record(Kind.END)
 
@@ -144,11 +143,11 @@ def _head(kind: Kind, name: bytes, found: os.stat_result) -> Record:
     return Record(kind, name, b"%d" % found.st_mtime_ns, stat.S_IMODE(found.st_mode))
 
 
-def _is_built_by_agent(sandbox: int) -> bool:
-    """Return whether a sandbox's virtual environment is the agent's, which works nowhere else."""
+def _has_environment(sandbox: int) -> bool:
+    """Return whether a sandbox's `.venv` is a virtual environment, which works nowhere else."""
     try:
         with closing(open_directory(sandbox, [VENV])) as fd:
-            return bool(os.readlink(SHARED_LINK, dir_fd=fd))
+            return os.access("pyvenv.cfg", os.F_OK, dir_fd=fd, follow_symlinks=False)
     except OSError:
         return False
 

@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol, TypeVar
 from agent.api.executor_streams import INTERNAL, ExecutorStreams
 from agent.api.files import FileService
 from agent.api.master_link import MasterLink
+from agent.api.venv_watch import VenvWatch
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
 from agent.containers import unfit
@@ -146,6 +147,7 @@ class Shell:
         self._nested: NestedContainers | None = None
         self._volumes: VolumeManager | None = None
         self._templates: Templates | None = None
+        self._venvs = VenvWatch(core.state, self._venv_built, self._run_effects)
 
     def wire(
         self,
@@ -201,6 +203,7 @@ class Shell:
             if timer is not None:
                 timer.cancel()
         self._timer = self._retry = None
+        self._venvs.close()
         self._closed = True
 
     # ---- Stopping -----------------------------------------------------------------
@@ -252,6 +255,9 @@ class Shell:
                 self._log_master_shutdown(event.shutdown.message)
             elif event.type == agent_pb2.Event.REGISTERED:
                 self._events.registered(self.core.state.agent_id)
+                # No event announces the containers that have outlived the previous agent.
+                for container_id in list(self.core.state.containers):
+                    self._venvs.check(container_id)
         self._run_effects()
 
     def link_lost(self) -> None:
@@ -323,11 +329,23 @@ class Shell:
         now = self._now()
         self._guarded("start", self.core.on_container_started, container_id, pid, now, start_ticks)
         self._note_if_running(container_id)
+        self._venvs.check(container_id)
 
     def container_progressed(self, container_id: str, progress: Progress) -> None:
+        self._venvs.check(container_id)
         now = self._now()
         self._guarded("progress", self.core.on_container_progressed, container_id, progress, now)
         self._note_if_running(container_id)
+
+    def _venv_built(self, container_id: str, versions: pb.VenvVersions) -> None:
+        self._guarded("versions", self.core.on_venv_built, container_id, versions, self._now())
+
+    def _release_venv(self, container_id: str) -> None:
+        """Take the report from an exited container's environment, and delete the environment."""
+        executor = self.core.state.containers.get(container_id)
+        if executor and any(each.info.venv for each in executor.tasks.values()):
+            self._venvs.check(container_id)
+            self._sandboxes.keeper.discard_venv(executor.sandbox)
 
     def _note_if_running(self, container_id: str) -> None:
         executor = self.core.state.containers.get(container_id)
@@ -357,6 +375,7 @@ class Shell:
         self._run_effects()
 
     def _end_launch(self, container_id: str, message: str, host_fault: str = "") -> None:
+        self._release_venv(container_id)
         sandbox = self._sandbox_of(container_id)
         end = self.core.on_container_returned if host_fault else self.core.on_container_failed
         self._guarded("failure", end, container_id, host_fault or message, self._now())
@@ -366,6 +385,7 @@ class Shell:
     def container_ended(self, container_id: str, exit: Exit) -> None:
         if self.core.state.devices.waiting:
             self._read_devices()
+        self._release_venv(container_id)
         sandbox = self._sandbox_of(container_id)
         now = self._now()
         exit = unfit.explain(exit)

@@ -401,6 +401,10 @@ class AgentCore:
         """Record the digest of the image that a container is about to start."""
         container_events.set_image_digest(self.state, container_id, digest)
 
+    def on_venv_built(self, container_id: str, versions: pb.VenvVersions, now: Now) -> None:
+        """Record what the set-up step has installed in a live container's environment."""
+        container_events.venv_built(self.state, container_id, versions, now)
+
     def on_container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         """Record the IP addresses of a container with its own network."""
         container_events.set_addresses(self.state, container_id, addresses)

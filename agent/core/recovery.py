@@ -297,6 +297,8 @@ class _Restorer:
             record_status(task, saved.status)
             if digest := saved.status.container_status.image_digest:
                 executor.image_digest = digest
+            if saved.status.HasField("venv_versions"):
+                task.venv_versions = saved.status.venv_versions
         task.kill = saved.kill if saved.HasField("kill") else None
         task.loans = _loans_of(saved.pause) if saved.HasField("pause") else None
         if saved.HasField("kill_reason"):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
 from functools import partial
 from pathlib import Path
@@ -58,6 +59,15 @@ class Deletions:
                 return trash.empty_taken()
 
         self._submit(uid, work, size)
+
+    def remove_now(self, parent: int, names: Iterable[str]) -> None:
+        """Move entries out of an open folder, and delete them in the thread of its owner."""
+        trash = self.open_trash()
+        try:
+            for name in names:
+                trash.take(parent, name)
+        finally:
+            self.empty(os.fstat(parent).st_uid, trash, None)
 
     def remove_with(self, uid: int, take: Callable[[Trash], None]) -> None:
         """Call `take` in the tenant's thread, and delete what it moves to the trash."""

@@ -52,7 +52,7 @@ class SandboxFlags:
         50 << 30,
         kind=flags.size_bytes,
         group="Fetcher",
-        help="Size above which the Python environments that no task uses are removed",
+        help="Size of all Python package caches above which those of idle users are removed",
     )
     outputs_retention_s: float = flag(
         2_592_000.0,

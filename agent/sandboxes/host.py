@@ -32,5 +32,5 @@ class Host:
     uid_of: Callable[[str], int] = lambda _: -1
     # Removes unused images while space is short, and returns whether it removed any.
     shrink_images: Callable[[], Awaitable[bool]] | None = None
-    # Removes the virtual environments that no task uses. Blocks.
+    # Removes the package caches that no task uses. Blocks.
     drop_venvs: Callable[[], None] = lambda: None

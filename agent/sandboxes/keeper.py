@@ -17,6 +17,7 @@ from agent.sandboxes.collector import Collector
 from agent.sandboxes.results import Kept
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
+from mesos_py.model.project_files import VENV
 from mesos_py.model.sandbox_archive import CARRIED
 from mesos_py.v1.types_pb2 import OutputSource, TaskResults
 
@@ -126,6 +127,14 @@ class Keeper:
         if parts:
             self.results.update(parts[-1], is_fetching=True)
             self._change(parts, Kept(), result_trees.Tree.strip)
+
+    def discard_venv(self, parts: tuple[str, ...]) -> None:
+        """Delete an ended task's environment, whose hard links would hold on to cached packages."""
+        path = self._work_dir.joinpath(*parts)
+        # The agent owns the sandbox's ancestors, so this path has no link.
+        with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
+            if not mounted_beneath(path):
+                self._collector.deletions.remove_now(fd, [VENV])
 
     def _change(
         self,

@@ -69,6 +69,7 @@ class SandboxManager:
         self._live = live
         self._secrets.remove_all_but(live)
         self.keeper.recover(live)
+        self._venvs.recover()
         for parts in self.temp_dirs.recover(live):
             self._collector.deletions.remove_temporary(parts)
         runs = (self._collector.run(), self._rotator.run(), self._venvs.run(self._interval_s))

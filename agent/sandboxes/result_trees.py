@@ -24,6 +24,7 @@ from agent.core.tasks.images import SANDBOX
 from agent.os_level import sandbox
 from agent.sandboxes.results import Kept
 from mesos_py.model.output_paths import MAX_PATTERNS, Selection
+from mesos_py.model.project_files import LOCK, RELOCKED_MTIME_NS
 from mesos_py.model.sandbox_archive import CHANGED, MAX_DEPTH, OUTPUTS
 from mesos_py.model.task_output import FILES
 from mesos_py.v1.types_pb2 import TaskResults
@@ -104,7 +105,8 @@ class Tree:
                     continue
                 if only and not may_be_declared:
                     continue
-                role = Role.INPUT if self._kept.is_input(found) else Role.RESULT
+                is_relocked = parts == [LOCK] and found.st_mtime_ns == RELOCKED_MTIME_NS
+                role = Role.INPUT if is_relocked or self._kept.is_input(found) else Role.RESULT
                 if not below.matched and (
                     is_in_cache
                     or (is_folder and _is_cache(fd, each.name))

@@ -1,4 +1,7 @@
-"""Limit the size of the cached virtual environments. `agent.venvs` describes their layout.
+"""Limit the size of the users' package caches. `agent.venvs` describes their layout.
+
+A cache is kept or removed as a whole, because only uv knows its structure. It stays while its user
+has a task with an environment, which needs its interpreter and shares its files.
 
 Each user can write to their own cache, so this module follows no links and trusts no content.
 """
@@ -7,13 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ctypes
 import fcntl
 import os
 import time
 from collections.abc import Callable, Container
 from itertools import islice
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from agent import venvs
 from agent.isolation.disk.walk import measure_tree
@@ -25,20 +29,7 @@ from agent.sharing.stored import Stored
 _MAX_IDLE_S: Final = 30 * 86_400.0
 _REMEASURE_S: Final = 3600.0
 _MAX_LISTED: Final = 10_000
-
-
-class _Contents(NamedTuple):
-    """One user's cache.
-
-    Attributes:
-        folders: The time of each folder's last use, with the most valuable folder first.
-        used: The folders that live tasks need.
-        litter: Lock files, and the links of ended tasks.
-    """
-
-    folders: dict[str, float]
-    used: set[str]
-    litter: list[str]
+_CONTENTS: Final = (venvs.DOWNLOADS, venvs.INTERPRETERS, venvs.BYTECODE)
 
 
 def directories(work_dir: Path) -> list[Stored]:
@@ -47,7 +38,7 @@ def directories(work_dir: Path) -> list[Stored]:
 
 
 class VenvCache:
-    """The pruner of all users' environments. `prune` and `clear` block.
+    """The pruner of all users' caches. `prune` and `clear` block.
 
     `live` returns the sandboxes of the live tasks that have a virtual environment.
     """
@@ -57,7 +48,20 @@ class VenvCache:
     ) -> None:
         self._work_dir, self._max_bytes = work_dir, max_bytes
         self._live, self._deletions = live, deletions
-        self._measured: dict[Path, tuple[float, dict[str, int]]] = {}
+        # For each cache: when it was measured, its modification time then, and its bytes.
+        self._measured: dict[Path, tuple[float, float, int]] = {}
+
+    def recover(self) -> None:
+        """Remove the caches that were in use when the host went down. Call before any launch.
+
+        uv does not fsync, so a power failure can leave empty files that uv takes for complete.
+        """
+        for path, *_ in directories(self._work_dir):
+            with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
+                names = _names(fd)
+                markers = {each for each in names if each.startswith(venvs.UNSYNCED_PREFIX)}
+                if markers and venvs.unsynced_marker() not in markers:
+                    self._take(path, fd, sorted(names, key=markers.__contains__))
 
     async def run(self, interval_s: float) -> None:
         """Prune periodically until cancelled."""
@@ -66,94 +70,64 @@ class VenvCache:
             await asyncio.to_thread(self.prune, time.time())
 
     def prune(self, now_wall_s: float) -> None:
-        """Remove old environments, and those above the limit from the users who store the most."""
-        sizes: dict[Path, dict[str, int]] = {}
-        unused: dict[Path, list[str]] = {}
+        """Remove the idle caches that are old, and the largest ones while above the limit."""
+        sizes: dict[Path, int] = {}
         for path, *_ in directories(self._work_dir):
-            with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
-                found = self._list(fd)
-                sizes[path] = self._sizes(path, fd, found, now_wall_s)
-                unused[path] = [each for each in found.folders if each not in found.used]
-                while unused[path] and now_wall_s - found.folders[unused[path][-1]] > _MAX_IDLE_S:
-                    del sizes[path][unused[path].pop()]
-        totals = {path: sum(own.values()) for path, own in sizes.items()}
-        while sum(totals.values()) > self._max_bytes and any(unused.values()):
-            path = max(filter(unused.__getitem__, unused), key=totals.__getitem__)
-            # Another user's running tasks must not cost a user their even part of the cache.
-            if totals[path] <= self._max_bytes / sum(map(bool, totals.values())):
+            with contextlib.suppress(OSError):
+                # The marker comes and goes with the user's tasks, which sets this time.
+                is_old = now_wall_s - path.stat().st_mtime > _MAX_IDLE_S
+                self._remove_if_idle(path, but=() if is_old else _CONTENTS)
+                sizes[path] = self._size(path, now_wall_s)
+        for path in sorted(sizes, key=sizes.__getitem__, reverse=True):
+            if sum(sizes.values()) <= self._max_bytes:
                 break
-            totals[path] -= sizes[path].pop(unused[path].pop())
-        for path, left in sizes.items():
-            self._remove(path, self._measured[path][1].keys() - left.keys())
+            # Another user's running tasks must not cost a user their even part of the limit.
+            is_large = sizes[path] > self._max_bytes / sum(map(bool, sizes.values()))
+            if is_large and self._remove_if_idle(path):
+                sizes[path] = 0
 
     def clear(self) -> None:
-        """Remove everything that no live task uses."""
+        """Remove the caches that no live task uses."""
         for each in directories(self._work_dir):
-            self._remove(each.path, None)
+            self._remove_if_idle(each.path)
 
-    def _tasks_of(self, fd: int) -> set[str]:
-        found, uid = set(), os.fstat(fd).st_uid
+    def _size(self, path: Path, now_wall_s: float) -> int:
+        with sandbox.open_root(str(path)) as fd:
+            changed_s = os.fstat(fd).st_mtime
+            at_s, known_s, size = self._measured.get(path, (0.0, None, 0))
+            if known_s != changed_s or not 0 <= now_wall_s - at_s < _REMEASURE_S:
+                size = measure_tree(fd).bytes if _names(fd) else 0
+                self._measured[path] = now_wall_s, changed_s, size
+            return size
+
+    def _is_used(self, fd: int) -> bool:
         for path in self._live():
             with contextlib.suppress(OSError):
-                if path.stat().st_uid == uid:
-                    found.add(path.name)
-        return found
-
-    def _list(self, fd: int) -> _Contents:
-        tasks, times, used, litter = self._tasks_of(fd), {}, set(), []
-        for name in tasks:
-            with contextlib.suppress(OSError):
-                used |= {os.readlink(name, dir_fd=fd), venvs.INTERPRETERS}
-        with os.scandir(fd) as entries:
-            for each in islice(entries, _MAX_LISTED):
-                if each.is_dir(follow_symlinks=False):
-                    times[each.name] = each.stat(follow_symlinks=False).st_mtime
-                elif each.name not in tasks:
-                    litter.append(each.name)
-
-        # Environments need their interpreters, but only hard-link the downloads.
-        def rank(name: str) -> tuple[object, ...]:
-            return (
-                name != venvs.INTERPRETERS,
-                name not in used,
-                name == venvs.DOWNLOADS,
-                -times[name],
-            )
-
-        return _Contents({name: times[name] for name in sorted(times, key=rank)}, used, litter)
-
-    def _sizes(self, path: Path, fd: int, found: _Contents, now_wall_s: float) -> dict[str, int]:
-        """Return the bytes that each folder adds to the more valuable ones."""
-        at_s, sizes = self._measured.get(path, (0.0, {}))
-        if list(sizes) != list(found.folders) or not 0 <= now_wall_s - at_s < _REMEASURE_S:
-            # While a set-up step runs, the sizes may still grow.
-            at_s, sizes, counted = now_wall_s * _try_lock(fd), {}, set[int]()
-            fcntl.flock(fd, fcntl.LOCK_UN)
-            for name in found.folders:
-                with sandbox.closing(sandbox.open_directory(fd, [name])) as folder:
-                    sizes[name] = measure_tree(folder, counted=counted).bytes
-        self._measured[path] = at_s, sizes
-        return dict(sizes)
-
-    def _remove(self, path: Path, chosen: Container[str] | None) -> None:
-        """Remove the chosen folders, or all folders, unless a task has begun to use them."""
-        with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
-            if not _try_lock(fd) and self._tasks_of(fd):
-                return
-            found = self._list(fd)
-            due = [x for x in found.folders.keys() - found.used if chosen is None or x in chosen]
-            if (due or found.litter) and not mounted_beneath(path):
-                trash = self._deletions.open_trash()
-                try:
-                    for name in (*due, *found.litter):
-                        trash.take(fd, name)
-                finally:
-                    self._deletions.empty(os.fstat(fd).st_uid, trash, None)
-
-
-def _try_lock(fd: int) -> bool:
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+                if path.stat().st_uid == os.fstat(fd).st_uid:
+                    return True
         return False
-    return True
+
+    def _remove_if_idle(self, path: Path, but: Container[str] = ()) -> bool:
+        """Empty a cache apart from the names in `but`, and return whether it was idle."""
+        with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
+            # A task that starts from now on waits for the lock. Only live tasks protect a cache,
+            # since the user could hold the lock for ever.
+            with contextlib.suppress(BlockingIOError):
+                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if self._is_used(fd):
+                return False
+            due = [each for each in _names(fd) if each not in but]
+            if but and venvs.unsynced_marker() in due:
+                ctypes.CDLL(None).syncfs(fd)
+            self._take(path, fd, due)
+            return True
+        return False
+
+    def _take(self, path: Path, fd: int, names: list[str]) -> None:
+        if names and not mounted_beneath(path):
+            self._deletions.remove_now(fd, names)
+
+
+def _names(fd: int) -> list[str]:
+    with os.scandir(fd) as entries:
+        return [each.name for each in islice(entries, _MAX_LISTED)]

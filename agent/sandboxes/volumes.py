@@ -18,7 +18,7 @@ from mesos_py.v1 import types_pb2 as pb
 def stored_volumes(work_dir: Path, total: Resources) -> list[Stored]:
     """Return the named volumes, and the persistent volumes in the agent's `total`. Blocks.
 
-    Each user's cache of environments counts as a volume, because tasks can write to it.
+    Each user's cache of Python packages counts as a volume, because tasks can write to it.
     """
     found = [Stored(path) for path in (work_dir / DIRECTORY).glob("*")]
     for name in total.scalars:

@@ -1,8 +1,10 @@
-"""The set-up step. Arguments: uv, the user's cache, the container's ID, the files' digest."""
+"""The set-up step. Arguments: uv, the user's cache, and any required Python and packages."""
 
 import sys
 from pathlib import Path
 
 from agent.venvs.building import main
+from agent.venvs.versions import Versions
 
-sys.exit(main(sys.argv[1], Path(sys.argv[2]), *sys.argv[3:]))
+_pinned = Versions(sys.argv[3], sys.argv[4:]) if sys.argv[3:] else None
+sys.exit(main(sys.argv[1], Path(sys.argv[2]), _pinned))

@@ -1,47 +1,52 @@
-"""Build the shared environment of the project in the current directory, and the task's own."""
+"""Build the virtual environment of the project in the current directory."""
 
 from __future__ import annotations
 
-import contextlib
-import ctypes
-import errno
 import fcntl
-import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 from typing import Final
-from urllib.parse import unquote
 
 from agent import venvs
-from agent.venvs import keys, layers
-from mesos_py.model.project_files import LOCK, NO_DEPENDENCIES, VENV, dependency_file
+from agent.venvs import bytecode, launchers, locks, requirements, running, versions
+from agent.venvs.running import say
+from agent.venvs.versions import Versions
+from mesos_py.model.project_files import (
+    LOCK,
+    RELOCKED_MTIME_NS,
+    REQUIREMENTS,
+    VENV,
+    dependency_file,
+    no_dependencies_note,
+)
 
-# A link to a shared environment's interpreter, which is created when the environment is complete.
-_READY: Final = "interpreter"
-# Lists the packages that each task must add to a shared environment.
-_LOCAL: Final = "local-packages.json"
+_EXTRAS: Final = "MESOS_PY_EXTRAS"
 _MB_PER_DOWNLOAD: Final = 32
-_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
+# Without this, uv misses that a wheel in a folder was rebuilt with the same version.
+_REFRESH: Final = "--refresh"
+# A project that uses ClusterExecutor depends on mesos-py, which is not on PyPI.
+_LEAVING_OUT: Final = "leaving out the client's mesos-py, which workers do not need"
 
 
-def main(program: str, cache: Path, container_id: str, snapshot: str = "") -> int:
+def main(program: str, cache: Path, pinned: Versions | None) -> int:
     """Create `.venv`, and return the exit code. `program` is uv's path."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     root, code = Path.cwd(), 1
     try:
         if (file := dependency_file(root)) is None:
-            _say(NO_DEPENDENCIES)
+            say(no_dependencies_note(root))
         elif os.path.lexists(VENV):
             raise ValueError(f"already contains {VENV}; leave it out of the upload")
         elif os.pathsep in str(root):
             raise ValueError(f"is in {root}, which cannot be in PATH; use a task ID without ':'")
         else:
-            _Builder(program, cache, root, file).build(container_id, snapshot)
+            _claim(cache)
+            _Builder(program, cache, root, file).build(pinned)
     except subprocess.CalledProcessError as error:
         is_killed = error.returncode == -signal.SIGKILL
         why = "uv was killed; give the task more memory" if is_killed else "see uv's output above"
@@ -49,170 +54,150 @@ def main(program: str, cache: Path, container_id: str, snapshot: str = "") -> in
         why = f"the project {error}"
     except OSError as error:
         why = str(error)
-        code = venvs.NO_ROOM_CODE if error.errno in _NO_ROOM else code
+        code = venvs.NO_ROOM_CODE if error.errno in running.NO_ROOM else code
     else:
         return 0
-    _say(f"cannot build the environment: {why}")
+    say(f"cannot build the environment: {why}")
     return code
+
+
+def _claim(cache: Path) -> None:
+    """Wait for a pruning of the cache to end, and record that the cache is being written to."""
+    folder = os.open(cache, os.O_RDONLY)
+    fcntl.flock(folder, fcntl.LOCK_SH)
+    if not (marker := cache / venvs.unsynced_marker()).exists():
+        marker.touch()
+        os.fsync(folder)
+
+
+def _settings(cache: Path, file: str) -> dict[str, str]:
+    """Return the variables that configure uv, unless the task sets them itself."""
+    mem_mb = int(float(os.environ.get("MESOS_TASK_MEM", "0")))
+    # uv sizes its work for the whole host, which would exceed a small task's memory.
+    width = str(min(16, max(2, mem_mb // _MB_PER_DOWNLOAD)))
+    found = {
+        "UV_CACHE_DIR": str(cache / venvs.DOWNLOADS),
+        "UV_PYTHON_INSTALL_DIR": str(cache / venvs.INTERPRETERS),
+        # A copy-on-write clone would look like the task's own data when its disk use is measured.
+        "UV_LINK_MODE": "hardlink",
+        "UV_SYSTEM_CERTS": "1",
+        "UV_CONCURRENT_DOWNLOADS": width,
+        "UV_CONCURRENT_INSTALLS": width,
+    }
+    if file == REQUIREMENTS:
+        # Such files are written for pip, which takes the best release of all indexes.
+        found["UV_INDEX_STRATEGY"] = "unsafe-best-match"
+    return found
 
 
 class _Builder:
     def __init__(self, program: str, cache: Path, root: Path, file: str) -> None:
-        self._program, self._root, self._file = program, root, file
-        self._shared = cache / keys.key_of(root, file, os.environ)
-        mem_mb = int(float(os.environ.get("MESOS_TASK_MEM", "0")))
-        # uv sizes its work for the whole host, which would exceed a small task's memory.
-        width = str(min(16, max(2, mem_mb // _MB_PER_DOWNLOAD)))
+        self._program, self._cache, self._root, self._file = program, cache, root, file
+        self._environment = root / VENV
+        self._extras = os.environ.get(_EXTRAS, "").replace(",", " ").split()
+        self._settings = _settings(cache, file)
         self._variables = {
-            "UV_CACHE_DIR": str(cache / venvs.DOWNLOADS),
-            "UV_PYTHON_INSTALL_DIR": str(cache / venvs.INTERPRETERS),
-            "UV_SYSTEM_CERTS": "1",
-            "UV_CONCURRENT_DOWNLOADS": width,
-            "UV_CONCURRENT_INSTALLS": width,
+            **self._settings,
             **os.environ,
-            "UV_PROJECT_ENVIRONMENT": str(self._shared),
+            "UV_PROJECT_ENVIRONMENT": str(self._environment),
             # The agent's own Python is the last choice before a download.
             "PATH": os.pathsep.join([*os.get_exec_path(), f"{sys.base_prefix}/bin"]),
         }
         self._variables.pop("VIRTUAL_ENV", None)
 
-    def build(self, container_id: str, snapshot: str) -> None:
-        shared, own = self._shared, self._root / VENV
-        # Keep the agent from pruning the cache until this process exits.
-        fcntl.flock(os.open(shared.parent, os.O_RDONLY), fcntl.LOCK_SH)
-        (shared.parent / container_id).symlink_to(shared.name)
-        pristine = None
-        if not self._is_ready():
-            pristine = layers.listing(self._root)
-            with shared.with_suffix(".lock").open("w") as lock:
-                try:
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                except BlockingIOError:
-                    _say("waiting for another task to build the environment")
-                    fcntl.flock(lock, fcntl.LOCK_EX)
-                if not self._is_ready():
-                    try:
-                        self._build_shared()
-                    except OSError as error:
-                        if error.errno in _NO_ROOM:
-                            self._free_space()
-                        raise
-        shared.touch()
-        self._uv("venv", "--quiet", "--no-project", "--python", shared, "--prompt", "project", own)
-        layers.link(own, shared, self._program)
-        if local := json.loads((shared / _LOCAL).read_bytes()):
-            record = shared / "installs" / snapshot
-            if not (snapshot and layers.replay(record, self._root)):
-                before = (pristine or layers.listing(self._root)) | layers.listing(own)
-                self._install(own, local)
-                if snapshot:
-                    layers.record(record, self._root, before)
-
-    def _is_ready(self) -> bool:
-        # An upgrade of the host can remove the interpreter, or give its name to another version.
-        try:
-            python = (self._shared / "bin/python").resolve(strict=True)
-            return python == (self._shared / _READY).readlink()
-        except OSError:
-            return False
-
-    def _build_shared(self) -> None:
-        shared, began_s = self._shared, time.monotonic()
-        _say(f"building the environment from {self._file}")
-        shutil.rmtree(shared, ignore_errors=True)
-        # The scripts of a relocatable environment use the Python beside them, so copies work.
-        self._uv("venv", "--quiet", "--relocatable", shared)
-        self._install_dependencies()
-        # The project's own code differs between tasks, and this sandbox will be deleted.
-        if local := self._local_packages():
-            self._uv("pip", "uninstall", "--quiet", "--python", shared, *local)
-        (shared / _LOCAL).write_text(json.dumps(list(local.values())))
-        # uv does not fsync, so a power failure could leave a ready environment with empty files.
-        ctypes.CDLL(None).syncfs(os.open(shared, os.O_RDONLY))
-        (shared / _READY).symlink_to((shared / "bin/python").resolve())
-        _say(f"built the environment in {time.monotonic() - began_s:.1f} s")
-
-    def _free_space(self) -> None:
-        """Delete an unfinished environment and its downloads, which have filled the disk."""
-        shutil.rmtree(self._shared, ignore_errors=True)
-        # uv leaves the cache alone while another build uses it.
-        argv = [self._program, "cache", "clean", "--quiet"]
-        env = self._variables | {
-            "UV_CACHE_DIR": str(self._shared.parent / venvs.DOWNLOADS),
-            "UV_LOCK_TIMEOUT": "1",
-        }
-        subprocess.run(argv, env=env, stderr=subprocess.DEVNULL, check=False)
-
-    def _install_dependencies(self) -> None:
-        extras = os.environ.get(keys.EXTRAS, "").replace(",", " ").split()
-        if skips := keys.names_clients_mesos_py(Path(self._file)):
-            _say("leaving out the client's mesos-py, which workers do not need")
+    def build(self, pinned: Versions | None) -> None:
+        environment, began_s = self._environment, time.monotonic()
+        self._create(versions.minor_of(pinned.python) if pinned else "")
         if self._file == LOCK:
+            self._install_lock()
+        else:
+            self._install_requirements(pinned.packages if pinned else [])
+        bytecode.share(environment, self._cache / venvs.BYTECODE)
+        launchers.add_uv(environment, self._program, self._settings)
+        launchers.add_kernel(environment)
+        found = versions.installed(environment, self._root)
+        # The agent may read the report at any moment.
+        unfinished = environment / f"{venvs.REPORT}.new"
+        unfinished.write_text("\n".join([found.python, *found.packages, ""]))
+        unfinished.replace(environment / venvs.REPORT)
+        say(f"built the environment in {time.monotonic() - began_s:.1f} s from {self._file}")
+
+    def _create(self, minor: str) -> None:
+        """Create an empty environment, with the Python version `minor` unless that is ""."""
+        words = "venv", "--quiet", "--prompt", "project", self._environment
+        # The project's own choice comes first, because it can be more exact than `minor`.
+        self._uv(*words)
+        if minor and minor != versions.minor_of(versions.python_of(self._environment)):
+            self._uv(*words, "--clear", f"--python={minor}")
+        self._variables["UV_PYTHON"] = str(self._environment / "bin/python")
+
+    def _install_lock(self) -> None:
+        words = ["sync", "--frozen", "--all-packages"]
+        words += (f"--extra={each}" for each in self._extras)
+        lock = (self._root / LOCK).read_text("utf-8")
+        if locks.names_clients_mesos_py(lock):
             # uv cannot check a lock that has a missing source.
-            mode = "--frozen" if skips or "UV_FROZEN" in os.environ else "--locked"
-            options = [f"--extra={each}" for each in extras]
-            self._uv(
-                "sync", mode, "--all-packages", *options, *["--no-install-package=mesos-py"] * skips
-            )
+            say(_LEAVING_OUT)
+            words.append("--no-install-package=mesos-py")
+        elif "UV_FROZEN" not in os.environ:
+            self._relock(lock)
+        if locks.has_local_wheels(lock):
+            self._uv(*words, _REFRESH)
             return
-        if extras:
-            raise ValueError(f"has no {LOCK}, which {keys.EXTRAS} needs")
-        if line := keys.unusable_editable(Path(self._file)):
-            remedy = "write `-e .` for the project itself, and remove mesos-py"
-            raise ValueError(f"has the requirement {line!r}, which cannot work here; {remedy}")
-        (excluded := self._shared / "excluded.txt").write_text("mesos-py")
-        options = [f"--excludes={excluded}"] * skips
-        self._uv("pip", "install", "--python", self._shared, "-r", self._file, *options)
-
-    def _local_packages(self) -> dict[str, list[str]]:
-        """Return uv's arguments for each package that came from the sandbox's folders, by name."""
-        found = {}
-        for record in layers.site_packages(self._shared).glob("*.dist-info/direct_url.json"):
-            origin = json.loads(record.read_bytes())
-            path = Path(unquote(origin["url"].removeprefix("file://"))).resolve()
-            if "dir_info" in origin and path.is_relative_to(self._root):
-                option = ["-e"] if origin["dir_info"].get("editable") else []
-                name = record.parent.name.partition("-")[0]
-                found[name] = [*option, f"./{path.relative_to(self._root)}"]
-        return found
-
-    def _install(self, own: Path, local: list[list[str]]) -> None:
-        words = ["pip", "install", "--quiet", "--python", str(own), "--no-deps"]
-        words += (word for each in local for word in each)
-        options = "" if self._file == LOCK else "\n".join(keys.global_options(Path(self._file)))
-        words += ("-r", "-") if options else ()
         try:
-            # The build backend is usually in uv's cache, so a task needs no package index.
-            self._uv(*words, "--offline", text=options, is_silent=True)
+            # Once the cache has the packages and the build backend, a task needs no index.
+            self._uv(*words, "--offline", is_silent=True)
         except subprocess.CalledProcessError:
-            self._uv(*words, text=options)
+            say(f"installing the packages of {LOCK}")
+            self._uv(*words)
 
-    def _uv(self, *words: str | Path, text: str = "", is_silent: bool = False) -> None:
-        """Run uv. Raises OSError if the disk is full, and CalledProcessError for other failures."""
-        argv, env, full = [self._program, *words], self._variables, 0
-        # uv names a full disk only in its output. On a terminal, let it draw its progress instead.
-        output = 2 if os.isatty(2) and not is_silent else subprocess.PIPE
-        with subprocess.Popen(
-            argv, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT, env=env
-        ) as process:
-            assert process.stdin is not None
-            with contextlib.suppress(BrokenPipeError), process.stdin:
-                process.stdin.write(text.encode())
-            for line in process.stdout or ():
-                full = next((e for e in _NO_ROOM if os.strerror(e).encode() in line), full)
-                if not is_silent:
-                    _write(line)
-        if process.returncode and full:
-            raise OSError(full, os.strerror(full))
-        if process.returncode:
-            raise subprocess.CalledProcessError(process.returncode, argv)
+    def _relock(self, old: str) -> None:
+        """Point the lock to this agent's indexes. Raises ValueError if its packages change.
 
+        A lock records the indexes and settings of the machine that made it, so `--locked` would
+        refuse a current lock on an agent that has a mirror.
+        """
+        remedy = f"run `uv lock`, or set UV_FROZEN=1 to install {LOCK} as it is"
+        try:
+            self._uv("lock", "--quiet", *locks.resolver_flags(old))
+        except subprocess.CalledProcessError as error:
+            if error.returncode < 0:
+                raise
+            raise ValueError(f"has a {LOCK} that uv cannot confirm here; {remedy}") from None
+        path = self._root / LOCK
+        if (new := path.read_text("utf-8")) == old:
+            return
+        os.utime(path, ns=(RELOCKED_MTIME_NS, RELOCKED_MTIME_NS))
+        if changed := ", ".join(locks.changed_packages(old, new)):
+            raise ValueError(f"has a {LOCK} that is outdated here for {changed}; {remedy}")
 
-def _say(text: str) -> None:
-    _write(f"mesos-py: {text}\n".encode(errors="backslashreplace"))
+    def _install_requirements(self, pins: list[str]) -> None:
+        if self._extras:
+            raise ValueError(f"has no {LOCK}, which {_EXTRAS} needs")
+        lines = requirements.read(self._root / REQUIREMENTS)
+        if line := requirements.unusable_editable(lines):
+            remedy = "write `-e .` for the project itself, remove mesos-py, and omit `-e` for a URL"
+            raise ValueError(f"has the requirement {line!r}, which cannot work here; {remedy}")
+        if skips := requirements.names_clients_mesos_py(lines):
+            say(_LEAVING_OUT)
+        lists = {
+            "--requirements": [each for each in pins if " @ " not in each],
+            # A second requirement for a commit would conflict with the one for its branch. Other
+            # URLs need no pin, because they name one file.
+            "--overrides": [requirements.with_credentials(e, lines) for e in pins if " git+" in e],
+            "--excludes": ["mesos-py"] if skips else [],
+        }
+        # An override drops the extras of its requirement, which may have asked for a Git package.
+        lists["--requirements"] += lists["--overrides"]
+        words: list[str | Path] = ["pip", "install", "-r", REQUIREMENTS]
+        if requirements.has_local_wheels(lines):
+            words.append(_REFRESH)
+        with tempfile.TemporaryDirectory() as folder:
+            for option, content in lists.items():
+                if content:
+                    (path := Path(folder, f"{option[2:]}.txt")).write_text("\n".join(content))
+                    words += option, path
+            self._uv(*words)
 
-
-def _write(data: bytes) -> None:
-    # A log on the full disk must not change the exit code.
-    with contextlib.suppress(OSError):
-        os.write(2, data)
+    def _uv(self, *words: str | Path, is_silent: bool = False) -> None:
+        running.run([self._program, *words], self._variables, is_silent=is_silent)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import shlex
 import sys
@@ -18,7 +17,6 @@ from agent.os_level import temp_dirs
 from agent.os_level.users import User
 from mesos_py.errors import Refused
 from mesos_py.model.project_files import VENV
-from mesos_py.model.task_input import UPLOAD_PREFIX
 from mesos_py.v1 import types_pb2 as pb
 
 # With -I and -S, neither the project's modules nor the task's PYTHONPATH can affect the step.
@@ -46,25 +44,16 @@ def with_step(spec: ContainerSpec, work_dir: str, user: User) -> ContainerSpec:
     if user.switch is not None:
         os.chown(cache, user.uid, user.gid)
     argv = [sys.executable, *_OPTIONS, _PROGRAM, str(Path(__file__).parents[2])]
-    argv += uv.find_uv_bin(), str(cache), spec.container_id
+    argv += uv.find_uv_bin(), str(cache)
     [given] = spec.holders
     assert isinstance(given, pb.TaskInfo)
+    if given.HasField("venv_versions"):
+        argv += given.venv_versions.python, *given.venv_versions.packages
     if given.container.HasField("tty_info"):
-        # A supervisor cannot pass on a terminal. Give no digest, since the user may edit files now.
+        # A supervisor cannot pass on a terminal.
         words = ["sh", "-c", f'{shlex.join(argv)} && exec "$@"', "sh", spec.executable]
         return replace(spec, executable="/bin/sh", argv=words + spec.argv[1:])
-    argv.append(_snapshot(spec.command))
     task = pb.TaskInfo()
     task.setup.add(name=VENV, command=pb.CommandInfo(shell=False, value=argv[0], arguments=argv))
     task.MergeFrom(given)
     return replace(spec, holders=[task])
-
-
-def _snapshot(command: pb.CommandInfo) -> str:
-    """Return a digest of what a build backend sees, or "" if a download could have changed it."""
-    uris = [each.value for each in command.uris]
-    if not all(each.startswith(UPLOAD_PREFIX) for each in uris):
-        return ""
-    # The schedulers' own variables differ between the tasks of a sweep.
-    given = [(e.name, e.value) for e in command.environment.variables if "MESOS_" not in e.name]
-    return hashlib.sha256(repr((uris, given)).encode()).hexdigest()

@@ -15,6 +15,11 @@ REQUIREMENTS: Final = "requirements.txt"
 # A task's virtual environment in its sandbox, and the name of the set-up step that creates it.
 VENV: Final = ".venv"
 NO_DEPENDENCIES: Final = f"the project has no {LOCK} or {REQUIREMENTS}, so nothing is installed"
+# The folder in the environment that a task has in JUPYTER_PATH.
+JUPYTER_DATA: Final = "share/mesos-py/jupyter"
+# The modification time of a lock that the set-up step has rewritten, and that is thus no result.
+RELOCKED_MTIME_NS: Final = 10**9
+_CONDA_FILES: Final = ("environment.yml", "environment.yaml")
 
 
 def dependency_file(root: Path) -> str | None:
@@ -35,6 +40,17 @@ def dependency_file(root: Path) -> str | None:
         remedy = f"run `uv lock`, or export your lock file as {REQUIREMENTS}"
         raise ValueError(f"has {PYPROJECT} but no {LOCK}; {remedy}")
     return None
+
+
+def no_dependencies_note(root: Path) -> str:
+    """Return what to tell the user about a project for which `dependency_file` returns None."""
+    for name in _CONDA_FILES:
+        if (root / name).is_file():
+            return (
+                f"the project's {name} is for conda, so nothing is installed; list the packages in "
+                f"{REQUIREMENTS} or {LOCK}, or use --here to run in your active conda environment"
+            )
+    return NO_DEPENDENCIES
 
 
 def read_pyproject(root: Path) -> dict[str, Any]:

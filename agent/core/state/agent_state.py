@@ -288,6 +288,8 @@ class AgentState:
         if task.executor.sidecar_exits:
             status.sidecar_exits = task.executor.sidecar_exits
             status.sidecar_down = task.executor.is_sidecar_down
+        if task.venv_versions is not None:
+            status.venv_versions.CopyFrom(task.venv_versions)
         if task.extra_s and state == pb.TASK_RUNNING:
             status.extra_seconds = task.extra_s
         if limit_s := extended_s or (task.status and task.status.extended_limit_seconds):

@@ -37,11 +37,12 @@ class Counters:
 
 def record_status(task: Task, status: pb.TaskStatus) -> None:
     """Append a status to the task's history, replacing the last one if the state is the same."""
-    if status.data:
-        # The payload may be large and is private to the framework.
+    if status.data or status.HasField("venv_versions"):
+        # These fields may be large, and only the framework needs them.
         stripped = pb.TaskStatus()
         stripped.CopyFrom(status)
         stripped.ClearField("data")
+        stripped.ClearField("venv_versions")
         status = stripped
     statuses = task.statuses
     if statuses and statuses[-1].state == status.state:

@@ -229,6 +229,8 @@ class Task:
     loans_as_of_s: float = 0.0
     # The time that is added to the limits of a task on borrowed CPUs.
     extra_s: float = 0.0
+    # What the set-up step has installed. It is checkpointed as a part of `status`.
+    venv_versions: pb.VenvVersions | None = None
 
     @property
     def user(self) -> str:
@@ -252,6 +254,12 @@ class Task:
         info = self.info
         has_step = info.venv and not info.container.HasField("tty_info")
         return self.state == pb.TASK_STARTING and bool(has_step or info.setup or info.sidecars)
+
+    @property
+    def awaits_venv_versions(self) -> bool:
+        """Whether the task has yet to report what is installed in its environment."""
+        info = self.info
+        return info.venv and self.venv_versions is None and not info.HasField("venv_versions")
 
     @property
     def is_killed(self) -> bool:

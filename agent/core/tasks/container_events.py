@@ -38,6 +38,16 @@ def set_image_digest(s: AgentState, container_id: str, digest: str) -> None:
             s.journal.task(task)
 
 
+def venv_built(s: AgentState, container_id: str, versions: pb.VenvVersions, now: Now) -> None:
+    """Report what is installed in a task's environment, now and in all further updates."""
+    executor = s.containers[container_id]
+    for task in list(executor.tasks.values()):
+        task.venv_versions = versions
+        # Otherwise, the task's next update is about to follow.
+        if not executor.terminating:
+            s.report(task, task.state, now)
+
+
 def started(s: AgentState, container_id: str, pid: int, start_ticks: int, now: Now) -> None:
     executor = s.containers.get(container_id)
     if executor is None:

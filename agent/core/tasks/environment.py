@@ -10,7 +10,7 @@ from agent.core.state.agent_state import AgentState, Settings
 from agent.core.state.records import Executor, role_of
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import BACKOFF_MAX_S, ENDPOINT
-from mesos_py.model.project_files import VENV
+from mesos_py.model.project_files import JUPYTER_DATA, VENV
 from mesos_py.resources import Resources, ranges
 from mesos_py.v1 import types_pb2 as pb
 
@@ -23,8 +23,6 @@ NUMBERED_PORTS = 100
 LISTED_PORTS = 1000
 # mesos-py extension: the sandbox's URL, which stays valid after the task ends.
 FILES_URL = "MESOS_PY_FILES_URL"
-# Keep `uv run` from installing the packages again, and a shell's profile from replacing PATH.
-_VENV_VARIABLES = {"UV_NO_SYNC": "1", "MESOS_PY_KEEP_PATH": "1"}
 
 _DURATION_UNITS = (
     ("weeks", 604_800 * 10**9),
@@ -64,7 +62,12 @@ def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dic
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_ALLOCATION_ROLE": role_of(task, executor.framework),
     }
-    return with_venv(found | _VENV_VARIABLES, found, task) if task.venv else found
+    if task.venv:
+        venv = f"{found['MESOS_SANDBOX']}/{VENV}"
+        found |= {"VIRTUAL_ENV": venv, "JUPYTER_PATH": f"{venv}/{JUPYTER_DATA}"}
+        # Keep a shell's profile from replacing PATH.
+        found["MESOS_PY_KEEP_PATH"] = "1"
+    return with_venv(found, found, task)
 
 
 def with_venv(variables: dict[str, str], own: dict[str, str], task: pb.TaskInfo) -> dict[str, str]:

@@ -13,6 +13,7 @@ from agent.isolation.disk.unlinked import Ownership, unlinked_files
 from agent.isolation.disk.walk import DiskUsage, measure_tree
 from agent.os_level import sandbox, temp_dirs
 from agent.volumes.store import VOLUMES
+from mesos_py.model.project_files import VENV
 
 
 class Footprints:
@@ -58,11 +59,12 @@ class Footprints:
         found = [DiskUsage(max(0, sum(unlinked.values()) - volume_bytes), 0, len(unlinked))]
         with sandbox.open_root(self._work_dir) as root:
 
-            def add(tree: tuple[str, ...]) -> None:
+            def add(tree: tuple[str, ...], linked_folder: str = "") -> None:
                 with sandbox.closing(sandbox.open_directory(root, tree)) as fd:
-                    found.append(measure_tree(fd, stopped, counted))
+                    found.append(measure_tree(fd, stopped, counted, linked_folder))
 
-            add(parts)
+            # The packages of an environment belong to the user's cache, which is measured apart.
+            add(parts, VENV)
             for optional in (temporary, *layers):
                 with contextlib.suppress(FileNotFoundError, PermissionError):
                     add(optional)

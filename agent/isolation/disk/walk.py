@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
@@ -33,14 +34,19 @@ class Stopped(Exception):
 
 
 def measure_tree(
-    root: int, stopped: Callable[[], bool] = lambda: False, counted: set[int] | None = None
+    root: int,
+    stopped: Callable[[], bool] = lambda: False,
+    counted: set[int] | None = None,
+    linked_folder: str = "",
 ) -> DiskUsage:
     """Return the disk usage of the open directory `root`, counting hard links once.
 
     The inodes in `counted` are skipped. Each hard-linked inode that the walk finds is added to
     `counted`. Raises Stopped once `stopped` returns True, and OSError if `root` is unreadable.
+
+    A file in `linked_folder`, which is a name in `root`, counts only if all its links are there.
     """
-    return _Walk(root, stopped, set() if counted is None else counted).run()
+    return _Walk(root, stopped, set() if counted is None else counted, linked_folder).run()
 
 
 @dataclass(slots=True)
@@ -52,10 +58,13 @@ class _Level:
     inode: int
     # Subdirectories still to visit.
     names: list[str] = field(default_factory=list)
+    is_in_linked_folder: bool = False
 
 
 class _Walk:
-    def __init__(self, root: int, stopped: Callable[[], bool], counted: set[int]) -> None:
+    def __init__(
+        self, root: int, stopped: Callable[[], bool], counted: set[int], linked_folder: str
+    ) -> None:
         self._root = root
         self._stopped = stopped
         found = os.fstat(root)
@@ -65,6 +74,9 @@ class _Walk:
         self._skipped = 0
         self._inodes = 1
         self._counted = counted
+        self._linked_folder = linked_folder
+        # How many links to each inode the linked folder has.
+        self._links = Counter[int]()
         self._path: list[_Level] = []
 
     def run(self) -> DiskUsage:
@@ -85,14 +97,16 @@ class _Walk:
     def _enter(self, parent: _Level) -> None:
         if self._stopped():
             raise Stopped
+        name = parent.names.pop()
         try:
-            fd = os.open(parent.names.pop(), _DIRECTORY, dir_fd=parent.fd)
+            fd = os.open(name, _DIRECTORY, dir_fd=parent.fd)
         except FileNotFoundError, NotADirectoryError:
             return  # deleted or replaced
         except OSError:
             self._skipped += 1
             return
-        level = _Level(fd, 0)
+        is_linked_folder = len(self._path) == 1 and name == self._linked_folder
+        level = _Level(fd, 0, is_in_linked_folder=is_linked_folder or parent.is_in_linked_folder)
         self._path.append(level)
         found = os.fstat(fd)
         level.inode = found.st_ino
@@ -145,6 +159,10 @@ class _Walk:
                 elif found.st_ino in self._counted:
                     continue
                 elif found.st_nlink > 1:
+                    if level.is_in_linked_folder:
+                        self._links[found.st_ino] += 1
+                        if self._links[found.st_ino] < found.st_nlink:
+                            continue
                     self._counted.add(found.st_ino)
                 self._inodes += 1
                 self._blocks += found.st_blocks

@@ -1,5 +1,6 @@
 """The set-up step that builds virtual environments, with the real uv."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -9,50 +10,248 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import uv
 
-from tests.kit.projects import MODULE, PYPROJECT, add_wheel, lock, make_project, write
+from agent import venvs
+from agent.venvs import reports
+from mesos_py.model.project_files import JUPYTER_DATA, RELOCKED_MTIME_NS
+from tests.kit.projects import (
+    MODULE,
+    PYPROJECT,
+    add_wheel,
+    lock,
+    make_project,
+    publish,
+    serve_indexes,
+    write,
+)
+
+APP = "[project]\nname = 'app'\nversion = '1'\nrequires-python = '>=3.9'\ndependencies = ['lib']\n"
+BACKEND = "[build-system]\nrequires = ['uv_build']\nbuild-backend = 'uv_build'\n"
+SHOW = "python -c 'import lib; print(lib.VERSION)'"
 
 
 @pytest.fixture
-def step(tmp_path):
-    """Return a function that runs the step and then a command. Calls of uv go to `calls`."""
-    (tmp_path / "cache").mkdir()
-    write(tmp_path, {"uv": f'#!/bin/sh\necho $1 >> {tmp_path}/calls; exec {uv.find_uv_bin()} "$@"'})
-    (tmp_path / "uv").chmod(0o755)
+def indexes(tmp_path):
+    with serve_indexes(tmp_path) as server:
+        for name in ("public", "mirror"):
+            write(tmp_path, {f"{name}.toml": f"index-url = '{server.url}/{name}'"})
+        yield server
 
-    def run(root, command="study", snapshot="", **variables):
-        argv = [
-            sys.executable,
-            "-m",
-            "agent.venvs",
-            "../uv",
-            tmp_path / "cache",
-            root.name,
-            snapshot,
-        ]
-        env = {"PATH": f"{root}/.venv/bin:{os.defpath}", "UV_OFFLINE": "1", **variables}
+
+@pytest.fixture
+def step(tmp_path, indexes):
+    """Return a function that runs the step and then a command, with the index `public`."""
+    (tmp_path / "cache").mkdir()
+
+    def run(root, command="study", pinned=None, index="public", **variables):
+        argv = [sys.executable, "-m", "agent.venvs", uv.find_uv_bin(), tmp_path / "cache"]
+        argv += (pinned.python, *pinned.packages) if pinned else ()
+        env = {
+            "PATH": f"{root}/.venv/bin:{os.defpath}",
+            "UV_CONFIG_FILE": f"{tmp_path}/{index}.toml",
+            "UV_PYTHON_DOWNLOADS": "never",
+            **variables,
+        }
+        if (root / "wheels").exists() or "no-index" in read(root / "pyproject.toml"):
+            # A configuration file would replace the settings in pyproject.toml.
+            del env["UV_CONFIG_FILE"]
+            env["UV_OFFLINE"] = "1"
         line = ["sh", "-c", f'"$@" && {command}', "sh", *argv]
         return subprocess.run(line, cwd=root, env=env, capture_output=True, text=True)
 
     return run
 
 
+def read(path):
+    return path.read_text() if path.exists() else ""
+
+
+def report(root):
+    return reports.read(str(root.parent), (root.name,))
+
+
+def requiring(root, *lines):
+    return write(root, {"requirements.txt": "\n".join(lines)})
+
+
+def locked_app(root, *options):
+    lock(write(root, {"pyproject.toml": APP}), *options, UV_CONFIG_FILE=root / "../public.toml")
+    return root
+
+
+def commit(repository, value):
+    """Commit version 1 of the package `lib` with this `VERSION`, and return the commit's ID."""
+    project = "[project]\nname = 'lib'\nversion = '1'\noptional-dependencies.more = ['extra']\n"
+    files = {"pyproject.toml": project + BACKEND, "src/lib/__init__.py": f"VERSION = {value!r}"}
+    script = "git init -qb main; git add .; git -c user.name=a -c user.email=a@b commit -qm a; "
+    argv = "sh", "-ec", script + "git rev-parse HEAD"
+    folder = write(repository, files)
+    return subprocess.check_output(argv, cwd=folder, env={"PATH": os.defpath}, text=True).strip()
+
+
 @pytest.mark.parametrize("file", ["uv.lock", "requirements.txt"])
-def test_concurrent_tasks_share_one_build_and_run_their_own_code(tmp_path, step, file):
+def test_concurrent_tasks_share_the_packages_files_and_run_their_own_code(tmp_path, step, file):
     roots = [make_project(tmp_path / word, word, file) for word in ("a", "b b", "c")]
     with ThreadPoolExecutor(3) as pool:
         ended = list(pool.map(lambda e: step(e, "study; launch; cat .venv/share/dep.txt"), roots))
     assert [e.stdout for e in ended] == [f"{e.name} 1\n" * 2 + "data" for e in roots], ended
-    assert sum("building the environment" in each.stderr for each in ended) == 1
+    assert all(next(e.glob(".venv/lib/*/*/dep.py")).stat().st_nlink > 1 for e in roots)
+    assert [report(each).packages for each in roots] == [["dep==1"]] * 3
 
 
-def test_same_files_skip_the_build_backend_and_outlive_the_first_sandbox(tmp_path, step):
-    first, second = make_project(tmp_path / "a"), make_project(tmp_path / "b")
-    assert step(first, snapshot="same").stdout == "first 1\n"
-    shutil.rmtree(first)
-    (tmp_path / "calls").unlink()
-    ended = step(second, "sed -i s/first/edited/ src/study/*.py; study", "same")
-    assert (ended.stdout, ended.stderr) == ("edited 1\n", "")
-    assert (tmp_path / "calls").read_text() == "venv\n"
+def test_packages_are_in_site_packages_and_share_their_bytecode(tmp_path, step):
+    publish(tmp_path / "public", "lib", "1")
+    code = "import lib, os, site; assert lib.__file__.startswith(site.getsitepackages()[0]); "
+    code += "print(os.stat(lib.__spec__.cached).st_ino)"
+    first, second = (step(requiring(tmp_path / e, "lib"), f"python -c '{code}'") for e in "ab")
+    assert first.stdout == second.stdout != "", first.stderr
+
+
+def test_new_task_gets_the_new_commit_of_a_branch(tmp_path, step):
+    for value in "ab":
+        commit(tmp_path / "lib", value)
+        ended = step(requiring(tmp_path / value, f"lib @ git+file://{tmp_path}/lib@main"), SHOW)
+        assert ended.stdout == f"{value}\n", ended.stderr
+
+
+def test_new_task_gets_a_wheel_that_was_rebuilt_in_an_absolute_folder(tmp_path, step):
+    for value in "ab":
+        publish(tmp_path / "built", "lib", "1", f"VERSION = {value!r}")
+        ended = step(requiring(tmp_path / value, f"--find-links {tmp_path}/built", "lib"), SHOW)
+        assert ended.stdout == f"{value}\n", ended.stderr
+
+
+def test_new_task_with_a_lock_gets_a_rebuilt_wheel(tmp_path, step):
+    for value in "ab":
+        publish(tmp_path / "built", "lib", "1", f"VERSION = {value!r}")
+        settings = f"[tool.uv]\nno-index = true\nfind-links = ['{tmp_path}/built']"
+        lock(root := write(tmp_path / value, {"pyproject.toml": APP + settings}))
+        ended = step(root, SHOW)
+        assert ended.stdout == f"{value}\n", ended.stderr
+
+
+DYNAMIC_BACKEND = """
+import pathlib, zipfile
+def build_editable(folder, *_, **__):
+    metadata = "Metadata-Version: 2.1\\nName: app\\nVersion: 1\\nRequires-Dist: "
+    metadata += pathlib.Path("requirements/base.txt").read_text()
+    with zipfile.ZipFile(f"{folder}/app-1-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("app-1.dist-info/METADATA", metadata)
+        wheel.writestr("app-1.dist-info/WHEEL", "Wheel-Version: 1.0\\nRoot-Is-Purelib: true")
+        wheel.writestr("app-1.dist-info/RECORD", "")
+    return "app-1-py3-none-any.whl"
+"""
+
+
+def test_new_task_gets_changed_dynamic_dependencies(tmp_path, step):
+    project = "[project]\nname = 'app'\nversion = '1'\ndynamic = ['dependencies']\n[build-system]\n"
+    project += "requires = []\nbuild-backend = 'backend'\nbackend-path = ['.']"
+    for version in "12":
+        publish(tmp_path / "public", "lib", version)
+        files = {"pyproject.toml": project, "backend.py": DYNAMIC_BACKEND}
+        files["requirements/base.txt"] = f"lib=={version}"
+        ended = step(requiring(write(tmp_path / version, files), "-e ."), SHOW)
+        assert ended.stdout == f"{version}\n", ended.stderr
+
+
+def test_requirements_take_the_best_release_of_all_indexes(tmp_path, step, indexes):
+    publish(tmp_path / "public", "lib", "2")
+    publish(tmp_path / "torch", "lib", "1")
+    root = requiring(tmp_path / "a", f"--extra-index-url {indexes.url}/torch", "lib")
+    assert step(root, SHOW).stdout == "2\n"
+
+
+def test_lock_is_installed_from_the_agents_mirror(tmp_path, step, indexes):
+    publish(tmp_path / "public", "lib", "1")
+    root = locked_app(tmp_path / "a")
+    for version in "12":
+        publish(tmp_path / "mirror", "lib", version)
+    indexes.requests.clear()
+    ended = step(root, f"uv run {SHOW}", index="mirror")
+    assert ended.stdout == "1\n", ended.stderr
+    assert {each.split("/")[1] for each in indexes.requests} == {"mirror"}
+    assert (root / "uv.lock").stat().st_mtime_ns == RELOCKED_MTIME_NS
+
+
+@pytest.mark.parametrize(("version", "code"), [("2", ""), ("1", "# another file")])
+def test_lock_is_refused_if_the_mirror_has_another_package(tmp_path, step, version, code):
+    publish(tmp_path / "public", "lib", "1")
+    publish(tmp_path / "mirror", "lib", version, code)
+    ended = step(locked_app(tmp_path / "a"), SHOW, index="mirror")
+    assert (ended.stdout, "UV_FROZEN=1" in ended.stderr) == ("", True), ended.stderr
+    assert step(locked_app(tmp_path / "b"), SHOW, index="mirror", UV_FROZEN="1").stdout == "1\n"
+
+
+@pytest.mark.parametrize("option", ["--exclude-newer=2001-06-01", "--resolution=lowest"])
+def test_lock_that_was_made_with_the_users_own_settings_keeps_its_versions(tmp_path, step, option):
+    for version in "12":
+        publish(tmp_path / "public", "lib", version)
+    ended = step(locked_app(tmp_path / "a", option), f"uv run {SHOW}")
+    assert ended.stdout == "1\n", ended.stderr
+
+
+def test_pinned_task_gets_the_reported_versions_and_commits(tmp_path, step):
+    publish(tmp_path / "public", "extra", "1")
+    first_commit, url = commit(tmp_path / "lib", "old"), f"git+file://{tmp_path}/lib"
+    first, second = (requiring(tmp_path / e, f"lib[more] @ {url}@main") for e in "ab")
+    step(first, SHOW)
+    assert report(first).packages == ["extra==1", f"lib @ {url}@{first_commit}"]
+    publish(tmp_path / "public", "extra", "2")
+    commit(tmp_path / "lib", "new")
+    ended = step(second, SHOW, report(first))
+    assert ended.stdout == "old\n", ended.stderr
+    assert report(second) == report(first)
+
+
+def test_pinned_task_fails_without_the_reported_python(tmp_path, step):
+    step(first := make_project(tmp_path / "a"))
+    (pinned := report(first)).python = "3.99.1"
+    ended = step(make_project(tmp_path / "b"), pinned=pinned)
+    assert (ended.returncode, "3.99" in ended.stderr) == (1, True)
+
+
+def test_report_has_no_credentials_and_no_wheel_of_the_sandbox(tmp_path, step, indexes):
+    path = f"public/{publish(tmp_path / 'public', 'lib', '1').name}"
+    private = indexes.url.replace("//", "//ann:secret@")
+    own = publish(tmp_path / "a", "own", "1")
+    root = requiring(tmp_path / "a", f"lib @ {private}/{path}?token=secret", f"./{own.name}")
+    assert step(root, SHOW).stdout == "1\n"
+    assert report(root).packages == [f"lib @ {indexes.url}/{path}"]
+    second = shutil.copytree(root, tmp_path / "b", ignore=shutil.ignore_patterns(".venv"))
+    assert step(second, SHOW, report(root)).stdout == "1\n"
+
+
+def test_uv_run_keeps_the_versions_of_the_requirements(tmp_path, step):
+    for version in "12":
+        publish(tmp_path / "public", "lib", version)
+    root = requiring(write(tmp_path / "a", {"pyproject.toml": APP}), "lib==1")
+    assert step(root, f"uv run {SHOW} && uv -q run {SHOW}").stdout == "1\n1\n"
+
+
+def test_uv_add_upgrades_a_package_through_the_users_cache(tmp_path, step):
+    publish(tmp_path / "public", "lib", "1")
+    root = locked_app(tmp_path / "a")
+    publish(tmp_path / "public", "lib", "2")
+    ended = step(root, f"{SHOW} && uv run uv add lib==2 && {SHOW} && uv cache dir")
+    assert ended.stdout.split() == ["1", "2", str(tmp_path / "cache" / venvs.DOWNLOADS)], ended
+    assert "lib==2" in read(root / "pyproject.toml")
+
+
+def test_default_kernel_installs_ipykernel_and_runs_in_the_environment(tmp_path, step):
+    publish(tmp_path / "public", "ipykernel", "1")
+    root = requiring(
+        write(tmp_path / "a", {"ipykernel_launcher.py": "import ipykernel, sys; print(sys.prefix)"})
+    )
+    spec = f".venv/{JUPYTER_DATA}/kernels/python3/kernel.json"
+    start = f"import json, os; a = json.load(open('{spec}'))['argv']; os.execv(a[0], a)"
+    ended = step(root, f"{sys.executable} -c {json.dumps(start)}")
+    assert ended.stdout == f"{root}/.venv\n", ended.stderr
+
+
+def test_conda_project_gets_a_note_that_names_its_file(tmp_path, step):
+    ended = step(write(tmp_path / "a", {"environment.yml": ""}), "true")
+    assert ended.returncode == 0
+    assert "environment.yml" in ended.stderr
+    assert "--here" in ended.stderr
 
 
 def test_package_that_one_task_installs_does_not_reach_the_next(tmp_path, step):
@@ -60,6 +259,14 @@ def test_package_that_one_task_installs_does_not_reach_the_next(tmp_path, step):
     upgrade = "uv pip install -n ../wheels/*.whl && study"
     assert step(make_project(tmp_path / "a"), upgrade).stdout == "first 2\n"
     assert step(make_project(tmp_path / "b")).stdout == "first 1\n"
+
+
+def test_full_disk_has_its_own_exit_code(tmp_path):
+    write(tmp_path, {"uv": "#!/bin/sh\necho No space left on device; exit 2"})
+    (tmp_path / "uv").chmod(0o755)
+    argv = sys.executable, "-m", "agent.venvs", tmp_path / "uv", tmp_path
+    ended = subprocess.run(argv, cwd=requiring(tmp_path / "a"), capture_output=True)
+    assert ended.returncode == venvs.NO_ROOM_CODE
 
 
 def test_failed_build_shows_uvs_output_and_is_not_cached(tmp_path, step):
@@ -72,16 +279,12 @@ def test_failed_build_shows_uvs_output_and_is_not_cached(tmp_path, step):
     assert step(make_project(tmp_path / "b")).stdout == "first 1\n"
 
 
-def test_outdated_lock_fails_although_its_environment_is_cached(tmp_path, step):
+def test_outdated_lock_fails_although_its_packages_are_cached(tmp_path, step):
     assert step(make_project(tmp_path / "a")).returncode == 0
-    edited = {"pyproject.toml": PYPROJECT.replace('["dep"]', '["dep>=1"]')}
-    assert "uv lock" in step(write(make_project(tmp_path / "b"), edited)).stderr
-
-
-def test_environment_is_rebuilt_when_its_interpreter_is_gone(tmp_path, step):
-    step(make_project(tmp_path / "a"))
-    (tmp_path / "cache/a/bin/python").unlink()
-    assert step(make_project(tmp_path / "b")).stdout == "first 1\n"
+    add_wheel(root := make_project(tmp_path / "b"), "2")
+    ended = step(write(root, {"pyproject.toml": PYPROJECT.replace('["dep"]', '["dep>=2"]')}))
+    assert ended.stdout == ""
+    assert "outdated here for dep; run `uv lock`" in ended.stderr
 
 
 @pytest.mark.parametrize("line", [None, "mesos-py[futures]==9.9.9", "mesos-py @ file:///gone"])

@@ -29,13 +29,13 @@ def test_project_runs_in_its_users_environment_from_run_shell_and_job(lab):
     for name, laptop in (("ann", ann), ("ben", lab.ben)):
         ended = cli(laptop, "run", "--project", "study; stat -Lc %u .venv/share; cat data/rows")
         assert ended.out.decode() == f"{name} 1\n{UIDS[name]}\n", ended
-        assert "building the environment" in ended.err
+        assert "built the environment" in ended.err
         assert "add --upload data/rows" in ended.err
 
     options = "--project", "--upload", "../data/rows", "--output", "*.txt", "-e", "PATH=/bin"
     command = "(launch; cat ../data/rows) > a.txt; touch b"
     ended = cli(ann, "run", *options, command, folder="study/src")
-    assert (ended.code, "building" in ended.err) == (0, False), ended
+    assert (ended.code, "Prepared 2" in ended.err) == (0, False), ended
     assert cli(ann, "run", *options, "echo half > a.txt; exit 3", folder="study/src").code == 3
     assert (root / "src/a.txt").read_text() == "ann 1\nrows\n"
     assert not (root / "src/b").exists()

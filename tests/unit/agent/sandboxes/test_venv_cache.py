@@ -1,15 +1,17 @@
-"""Which virtual environments the agent removes."""
+"""Which package caches the agent removes."""
 
 import fcntl
 import os
+import time
 
 import pytest
 
+from agent import venvs
 from agent.os_level import sandbox
 from agent.sandboxes.deletions import Deletions
 from agent.sandboxes.venv_cache import VenvCache
 
-NOW, DAY, SIZE = 10**9, 86_400, 2**17
+DAY, SIZE = 86_400, 2**17
 
 
 class World:
@@ -17,20 +19,21 @@ class World:
         self.top, self.live, self.deletions = top, [], Deletions(str(top))
         self.cache = VenvCache(top, int(4.5 * SIZE), lambda: self.live, self.deletions)
 
-    def add(self, name, days=0, *, used=False):
-        (path := self.top / "venvs" / name).mkdir(parents=True)
-        (path / "data").write_bytes(os.urandom(SIZE))
-        os.utime(path, (NOW - days * DAY,) * 2)
-        path.with_name(f"task-{path.name}").symlink_to(path.name)
-        if used:
-            self.live.append(self.top / f"task-{path.name}")
-            self.live[-1].mkdir()
+    def add(self, user, units=1, days=0, folder=venvs.DOWNLOADS):
+        (path := self.top / "venvs" / user / folder).mkdir(parents=True)
+        (path / "data").write_bytes(os.urandom(units * SIZE))
+        os.utime(path.parent, (time.time() - days * DAY,) * 2)
         return path
 
+    def start_task(self, uid=-1):
+        self.live.append(self.top / "task")
+        self.live[-1].mkdir()
+        os.chown(self.live[-1], uid, -1)
+
     def left(self):
-        self.cache.prune(NOW)
+        self.cache.prune(time.time())
         self.deletions.wait(None)
-        return "".join(sorted(e.name for e in self.top.glob("venvs/*/*") if not e.is_symlink()))
+        return sorted(f"{each.parent.name}/{each.name}" for each in self.top.glob("venvs/*/*"))
 
 
 @pytest.fixture
@@ -38,43 +41,61 @@ def world(tmp_path):
     return World(tmp_path)
 
 
-def test_full_cache_loses_the_heaviest_users_oldest_unused_environments(world):
-    for days, name in enumerate(["ann/downloads", "ann/a", "ann/b", "ann/c", "ann/d", "ben/e"]):
-        world.add(name, days, used=name == "ann/d")
-    assert world.left() == "abde"
+def test_largest_cache_is_removed_above_the_limit(world):
+    world.add("ann", 3)
+    world.add("ben", 1)
+    assert world.left() == ["ann/downloads", "ben/downloads"]
+    world.add("cat", 2)
+    assert world.left() == ["ben/downloads", "cat/downloads"]
 
 
-def test_environments_in_use_stay_and_do_not_displace_a_light_user(world):
-    for name in "abcde":
-        world.add(f"ann/{name}", 40, used=True)
-    world.add("ben/f", 29)
-    world.add("ben/g", 31)
-    assert world.left() == "abcdef"
+def test_cache_is_removed_after_thirty_idle_days(world):
+    world.add("ann", days=29)
+    world.add("ben", days=31)
+    assert world.left() == ["ann/downloads"]
+
+
+@pytest.mark.needs("root")
+def test_cache_in_use_stays_and_does_not_displace_a_light_user(world):
+    os.chown(world.add("ann", 5, days=40).parent, 4321, -1)
+    world.start_task(4321)
+    world.add("ben")
+    assert world.left() == ["ann/downloads", "ben/downloads"]
     world.cache.clear()
-    assert world.left() == "abcde"
+    assert world.left() == ["ann/downloads"]
+
+
+def test_shared_environment_of_an_older_release_stays_until_its_user_is_idle(world):
+    world.add("ann", folder=venvs.INTERPRETERS)
+    world.add("ann", folder="key").with_name("task").symlink_to("key")
+    world.start_task()
+    assert world.left() == ["ann/key", "ann/python", "ann/task"]
+    world.live.clear()
+    assert world.left() == ["ann/python"]
 
 
 def test_hard_linked_packages_count_once(world):
-    first, *others = (world.add(f"ann/{name}") / "data" for name in "abcdef")
-    for each in others:
-        each.unlink()
-        each.hardlink_to(first)
-    assert world.left() == "abcdef"
+    data = world.add("ann", 3) / "data"
+    data.with_name("link").hardlink_to(data)
+    assert world.left() == ["ann/downloads"]
 
 
-def test_lock_protects_a_cache_only_while_its_user_has_a_task(world):
-    world.add("ann/b", 40)
-    with sandbox.open_root(str(world.add("ann/a", 40, used=True).parent)) as fd:
+def test_lock_does_not_protect_the_cache_of_a_user_without_tasks(world):
+    with sandbox.open_root(str(world.add("ann", days=40).parent)) as fd:
         fcntl.flock(fd, fcntl.LOCK_SH)
-        assert world.left() == "ab"
-        world.live.clear()
-        assert world.left() == ""
+        assert world.left() == []
 
 
 def test_link_in_a_cache_is_removed_without_its_target(world):
-    target = world.add("ben/b", used=True)
-    world.add("ann/a").with_name("link").symlink_to(target)
-    world.cache.clear()
-    assert world.left() == "b"
+    target = world.add("ben")
+    world.add("ann").with_name("link").symlink_to(target)
+    assert world.left() == ["ann/downloads", "ben/downloads"]
     assert (target / "data").exists()
-    assert not list(world.top.glob("venvs/ann/*"))
+
+
+def test_only_a_cache_that_was_unsynced_in_an_earlier_boot_is_removed_at_start(world):
+    world.add("ann").with_name(f"{venvs.UNSYNCED_PREFIX}earlier").touch()
+    world.add("ben").with_name(venvs.unsynced_marker()).touch()
+    world.add("cat")
+    world.cache.recover()
+    assert world.left() == ["ben/downloads", "cat/downloads"]

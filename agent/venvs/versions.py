@@ -1,0 +1,58 @@
+"""List what is installed in an environment, as requirements that can install it again."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import unquote, urlsplit
+
+
+class Versions(NamedTuple):
+    """The fields of the message `VenvVersions`, which the set-up step cannot import."""
+
+    python: str
+    packages: list[str]
+
+
+def python_of(environment: Path) -> str:
+    """Return the version of an environment's Python, such as "3.13.2"."""
+    settings = (environment / "pyvenv.cfg").read_text()
+    return str(re.findall(r"^version_info = (.+)", settings, re.M)[0])
+
+
+def minor_of(version: str) -> str:
+    """Return "3.13" for "3.13.2"."""
+    return ".".join(version.split(".")[:2])
+
+
+def distributions(environment: Path) -> list[Path]:
+    """Return the `.dist-info` folder of each installed package."""
+    return sorted(environment.glob("lib/*/site-packages/*.dist-info"))
+
+
+def installed(environment: Path, sandbox: Path) -> Versions:
+    """Return an environment's versions, without the packages that come from the sandbox."""
+    found = (_requirement(each, sandbox) for each in distributions(environment))
+    return Versions(python_of(environment), sorted(filter(None, found)))
+
+
+def _requirement(distribution: Path, sandbox: Path) -> str | None:
+    name, _, version = distribution.stem.rpartition("-")
+    name = re.sub(r"[-_.]+", "-", name).lower()
+    try:
+        origin = json.loads((distribution / "direct_url.json").read_bytes())
+    except FileNotFoundError:
+        return f"{name}=={version}"
+    url = urlsplit(origin["url"])
+    if url.scheme == "file" and Path(unquote(url.path)).resolve().is_relative_to(sandbox):
+        return None
+    # The user of an SSH URL selects the account. Elsewhere, the user or the query can be a token.
+    user = f"{url.username}@" if url.scheme == "ssh" and url.username else ""
+    place = f"{url.scheme}://{user}{url.netloc.rpartition('@')[2]}{url.path}"
+    if vcs := origin.get("vcs_info"):
+        place = f"{vcs['vcs']}+{place}@{vcs['commit_id']}"
+    if folder := origin.get("subdirectory"):
+        place += f"#subdirectory={folder}"
+    return f"{name} @ {place}"
