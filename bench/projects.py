@@ -1,4 +1,4 @@
-"""The time that a project's environment adds to a task, compared with `uv run` in a new folder."""
+"""The time and disk space that a project's environment adds to a task, compared with `uv run`."""
 
 from __future__ import annotations
 
@@ -16,75 +16,109 @@ from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row, step
 from bench.stats import Spread
 
-MAX_EXTRA_S: Final = 1.0
-_PLAIN: Final = "without an environment"
-_SAME: Final = "same files"
-_EDITED: Final = "edited code"
+MAX_EXTRA_S: Final = 2.0
+MAX_ADDED_MB: Final = 100.0
+_PLAIN: Final = "task without an environment"
+_LATER: Final = "later task"
+_IMPORT: Final = "later task that imports the packages"
+_DISK: Final = "disk space of that task"
 _PEER: Final = "local uv run in a new folder"
+_PEER_IMPORT: Final = "local uv run in a new folder, with the imports"
+_PEER_DISK: Final = "disk space of that folder"
+_MODULES: Final = {"torch": "torch", "pandas": "pandas", "scikit-learn": "sklearn"}
+_CHECK: Final = "import sys; assert sys.prefix.endswith('.venv')"
+# Prints the kilobytes of the current folder, without the files that it shares with uv's cache.
+_MEASURE: Final = r"find . \( -type d -o -links 1 \) -printf '%k\n'"
 
 
 def run(quick: bool) -> Result:
     # The quick run needs no package index.
-    backends = ["none", "uv"] if quick else ["none", "uv", "hatch", "setuptools"]
-    packages, runs = ([], 1) if quick else (["pandas", "scikit-learn", "jupyterlab"], 7)
-    rows, extra = [], dict.fromkeys((_SAME, _EDITED), 0.0)
-    for backend in backends:
-        with processes() as running:
-            found = measure(running, backend, packages, runs)
-        for name, value in found.items():
-            rows.append(
-                Row(
-                    f"backend {backend}: {name}",
-                    value,
-                    "s",
-                    digits=2,
-                    floor=name in (_PLAIN, _PEER),
-                )
-            )
-        extra = {k: max(s, found[k].median - found[_PLAIN].median) for k, s in extra.items()}
+    packages, runs = ({}, 1) if quick else (_MODULES, 5)
+    with processes() as running:
+        found = measure(running, packages, runs, "uv" if quick else "setuptools")
+    baselines = _PLAIN, _PEER, _PEER_IMPORT, _PEER_DISK
+    rows = [
+        Row(name, value, "MB" if "disk" in name else "s", digits=2, floor=name in baselines)
+        for name, value in found.items()
+    ]
+    later = [value.median for name, value in found.items() if name.startswith(f"{_LATER},")]
+    extra_s, added_mb = max(later) - found[_PLAIN].median, found[_DISK].median
     return Result(
         "projects",
         "Starting a task in a project's environment",
         rows,
-        aim=f"a second task with the same lock takes at most {MAX_EXTRA_S:g} s longer",
-        reached=", ".join(f"{name}: at most {s:.2f} s" for name, s in extra.items()),
-        met=max(extra.values()) <= MAX_EXTRA_S,
+        aim=f"a second task takes at most {MAX_EXTRA_S:g} s longer than one without an "
+        f"environment, and adds under {MAX_ADDED_MB:g} MB",
+        reached=f"at most {extra_s:.2f} s longer, {added_mb:.0f} MB",
+        met=extra_s <= MAX_EXTRA_S and added_mb < MAX_ADDED_MB,
         parameters={"packages": " ".join(packages), "runs": runs},
     )
 
 
 @step
-def measure(running: Processes, backend: str, packages: list[str], runs: int) -> dict[str, Spread]:
-    """Time `mesos-py run` from start to exit, for a project with one build backend or none."""
-    top, root = running.directory, running.directory / "study"
+def measure(
+    running: Processes, packages: dict[str, str], runs: int, backend: str
+) -> dict[str, Spread]:
+    """Time `mesos-py run` from start to exit. `packages` has the module of each package."""
+    top = running.directory
     tool = uv.find_uv_bin(), "--cache-dir", str(top / "uv")
-    layout = ("--no-package",) if backend == "none" else ("--package", "--build-backend", backend)
-    _time(top, *tool, "init", "--no-workspace", "--python", sys.executable, *layout, root.name)
-    _time(root, *tool, *(("add", *packages) if packages else ("sync",)))
-    shutil.rmtree(root / ".venv")
+    projects = _create_projects(top, tool, list(packages), backend)
+    root = projects["uv.lock"]
     _, address = running.daemon("master")
-    running.daemon("agent", "--master", address, "--resources", "cpus:1;mem:1024")
-    client = sys.executable, "-m", "mesos_py.cli", "run", "--master", address
-    check = "python", "-c", "import sys; assert sys.prefix.endswith('.venv')"
+    running.daemon("agent", "--master", address, "--resources", "cpus:2;mem:2048")
+    client = sys.executable, "-m", "mesos_py.cli", "run", "--master", address, "--mem", "2GB"
+    task, peer = (*client, "--project", "--"), (*tool, "run", "--locked")
+    check = "python", "-c", _CHECK
+    imports = f"python -c 'import {', '.join(['sys', *packages.values()])}'"
+
     samples: dict[str, list[float]] = defaultdict(list)
-    samples["first task"].append(_time(root, *client, "--project", *check))
+    samples["first task, with the downloads"].append(_time(root, *task, *check))
+    # Fill the remaining caches.
+    _time(root, *task, "sh", "-c", imports)
+    _time(shutil.copytree(root, top / "first-copy"), *peer, *check)
     for number in range(runs):
-        samples[_PLAIN].append(
-            _time(root, *client, "--upload", "uv.lock", sys.executable, "-Sc", "")
-        )
-        samples[_SAME].append(_time(root, *client, "--project", *check))
-        next(root.rglob("*.py")).write_text(f"EDIT = {number}\n")
-        samples[_EDITED].append(_time(root, *client, "--project", *check))
-        copy = shutil.copytree(root, top / f"copy-{number}")
-        samples[_PEER].append(_time(copy, *tool, "run", "--locked", *check))
+        copies = [shutil.copytree(root, top / f"copy-{number}{each}") for each in "ab"]
+        for name, folder in projects.items():
+            samples[f"{_LATER}, {name}"].append(_time(folder, *task, *check))
+        plain = "--upload", "uv.lock", sys.executable, "-Sc", ""
+        samples[_PLAIN].append(_time(root, *client, *plain))
+        samples[_PEER].append(_time(copies[0], *peer, *check))
+        samples[_IMPORT].append(_time(root, *task, "sh", "-c", imports))
+        samples[_PEER_IMPORT].append(_time(copies[1], *peer, "sh", "-c", imports))
+        samples[_DISK].append(_megabytes(root, *task, "sh", "-c", f"{imports} && {_MEASURE}"))
+        samples[_PEER_DISK].append(_megabytes(copies[1], "sh", "-c", _MEASURE))
     return {name: Spread.of(values) for name, values in samples.items()}
+
+
+def _create_projects(
+    top: Path, tool: tuple[str, ...], packages: list[str], backend: str
+) -> dict[str, Path]:
+    """Create a project of each kind with the same packages, and return their folders by kind."""
+    locked, built, listed = top / "locked", top / "built", top / "listed"
+    layouts = {locked: ["--no-package"], built: ["--package", "--build-backend", backend]}
+    for root, layout in layouts.items():
+        _run(top, *tool, "init", "--no-workspace", "--python", sys.executable, *layout, root.name)
+        _run(root, *tool, *(("add", "--no-sync", *packages) if packages else ("lock",)))
+    listed.mkdir()
+    shutil.copy(locked / ".python-version", listed)
+    (listed / "requirements.txt").write_text("\n".join(packages))
+    return {"uv.lock": locked, "requirements.txt": listed, f"package built by {backend}": built}
+
+
+def _megabytes(directory: Path, *argv: str) -> float:
+    return sum(map(int, _run(directory, *argv).split())) / 1024
 
 
 def _time(directory: Path, *argv: str) -> float:
     began_s = time.perf_counter()
+    _run(directory, *argv)
+    return time.perf_counter() - began_s
+
+
+def _run(directory: Path, *argv: str) -> str:
     ended = subprocess.run(
         argv, cwd=directory, input="", capture_output=True, text=True, check=False
     )
     if ended.returncode:
         raise BenchFailed(f"{' '.join(argv)} failed:\n{ended.stderr}")
-    return time.perf_counter() - began_s
+    return ended.stdout

@@ -343,7 +343,7 @@ class Shell:
     def _release_venv(self, container_id: str) -> None:
         """Take the report from an exited container's environment, and delete the environment."""
         executor = self.core.state.containers.get(container_id)
-        if executor and any(each.info.venv for each in executor.tasks.values()):
+        if executor is not None and executor.has_venv:
             self._venvs.check(container_id)
             self._sandboxes.keeper.discard_venv(executor.sandbox)
 

@@ -20,9 +20,11 @@ from agent.daemon import floor
 from agent.daemon.shutdown import Shutdown
 from agent.flags import AgentFlags
 from agent.health.monitor import HealthMonitor
+from agent.sandboxes.collector import remove_directory
 from agent.volumes.store import VolumeStore
 from mesos_py.base.clock import SystemClock
 from mesos_py.errors import HostNotReady, InvalidValue
+from mesos_py.model.project_files import VENV
 from mesos_py.security.guard import Guard
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
@@ -111,7 +113,16 @@ def restore(
     if not same_boot:
         last = heartbeat.read(work_dir)
         of_that_boot = last is not None and last.machine.boot_id == restored.boot_id
+        _discard_venvs(core, work_dir)
         core.on_rebooted(now, last.time if last and of_that_boot else None)
     stats.seconds = SystemClock().now().monotonic_s - now.monotonic_s
     log.info("recovered", agent=agent_id, containers=len(saved), rebooted=not same_boot)
     return Recovered(agent_id, saved, stats)
+
+
+def _discard_venvs(core: AgentCore, work_dir: Path) -> None:
+    """Delete the environments of the tasks that a reboot has ended, as at any other end."""
+    for executor in core.state.containers.values():
+        if executor.has_venv:
+            with contextlib.suppress(OSError):
+                remove_directory(str(work_dir), (*executor.sandbox, VENV))

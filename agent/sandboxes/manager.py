@@ -115,5 +115,5 @@ class SandboxManager:
         return [
             self._work_dir.joinpath(*each.sandbox)
             for each in list(self._live.values())
-            if any(task.info.venv for task in list(each.tasks.values()))
+            if each.has_venv
         ]

@@ -402,6 +402,11 @@ class Executor:
         return self.info is not None and self.info.type == pb.ExecutorInfo.DEFAULT
 
     @property
+    def has_venv(self) -> bool:
+        """Whether the container's task has a virtual environment. Thread-safe."""
+        return any(task.info.venv for task in list(self.tasks.values()))
+
+    @property
     def output_followed(self) -> bool:
         """Whether a task asks that its output is kept until it has been delivered."""
         return any(

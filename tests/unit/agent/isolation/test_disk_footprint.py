@@ -1,5 +1,6 @@
 """Which of the files that a real process holds count towards its container's disk usage."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -96,3 +97,23 @@ def test_unlinked_files_count_above_the_size_of_persistent_volumes(tmp_path):
 @pytest.mark.parametrize("code", ["deleted('/f', os.O_RDONLY)", "kept = mapped(deleted('/f'))"])
 def test_unlinked_file_in_an_overlay_counts_unless_it_is_the_images(tmp_path, code):
     assert megabytes(tmp_path, OVERLAY + code) == 1
+
+
+@pytest.mark.parametrize(
+    ("paths", "expected"),
+    [
+        (["cache/file", "c/.venv/lib/file"], 0),
+        (["c/.venv/lib/file"], 1),
+        (["c/.venv/lib/file", "c/.venv/link"], 1),
+        (["c/.venv/lib/file", "c/link"], 1),
+        (["cache/file", "c/other/.venv/file"], 1),
+    ],
+)
+def test_file_in_the_environment_counts_unless_it_is_linked_from_outside(tmp_path, paths, expected):
+    first, *links = (tmp_path / each for each in paths)
+    for each in (first, *links):
+        each.parent.mkdir(parents=True, exist_ok=True)
+    first.write_bytes(os.urandom(MB))
+    for each in links:
+        each.hardlink_to(first)
+    assert round(Footprints(str(tmp_path)).measure(("c",), 0).bytes / MB) == expected

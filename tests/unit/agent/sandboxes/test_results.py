@@ -17,6 +17,7 @@ from agent.sandboxes.results import Kept, Results
 from agent.sandboxes.shortage import WARNING_S
 from mesos_py.errors import Conflict
 from mesos_py.formats import UnsupportedFormat
+from mesos_py.model.project_files import RELOCKED_MTIME_NS
 from tests.kit.projects import write
 from tests.unit.agent.sandboxes.test_collector import DAY, NOW, World
 
@@ -259,3 +260,11 @@ def test_running_attempt_supersedes_its_predecessor_and_the_attempts_that_never_
 
     superseded = {name for name in results.ids() if results.get(name).is_superseded}
     assert superseded == {"earlier", "unstarted", "failed-in-set-up"}
+
+
+def test_lock_that_the_set_up_step_has_rewritten_is_no_result(tmp_path):
+    lock = write(tmp_path / "task", {"uv.lock": "x"}) / "uv.lock"
+    with result_trees.opened(str(tmp_path), ("task",), Kept()) as (_, tree):
+        assert tree.summary().names == ["uv.lock"]
+        os.utime(lock, ns=(RELOCKED_MTIME_NS,) * 2)
+        assert tree.summary() is None

@@ -282,3 +282,13 @@ def test_kill_of_an_unrecovered_task_is_sent_when_its_agent_reregisters() -> Non
     kills = [event.kill_task for event in events if event.type == agent_pb2.Event.KILL_TASK]
     assert [kill.task_id.value for kill in kills] == ["t"]
     world.check()
+
+
+def test_reported_versions_are_in_the_answer_but_not_in_the_history():
+    scene, versions = Scene(), pb.VenvVersions(python="3.13.2", packages=["a==1"])
+    scene.framework.start("t1")
+    scene.agent.report("t1", pb.TASK_RUNNING, scene.framework, venv_versions=versions)
+    assert scene.framework.updates()[-1].venv_versions == versions
+    assert [each.venv_versions for each in scene.ask("t1")] == [versions]
+    [framework] = scene.world.core.cluster.frameworks.values()
+    assert not any(each.HasField("venv_versions") for each in framework.tasks["t1"].statuses)
