@@ -28,7 +28,8 @@ from mesos_py.model.project_files import (
 _EXTRAS: Final = "MESOS_PY_EXTRAS"
 _MB_PER_DOWNLOAD: Final = 32
 # Without this, uv misses that a wheel in a folder was rebuilt with the same version.
-_REFRESH: Final = "--refresh"
+# It implies `--refresh`, which uv would refuse together with UV_OFFLINE.
+_REFRESH: Final = "--reinstall"
 # A project that uses ClusterExecutor depends on mesos-py, which is not on PyPI.
 _LEAVING_OUT: Final = "leaving out the client's mesos-py, which workers do not need"
 
