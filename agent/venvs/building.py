@@ -181,6 +181,9 @@ class _Builder:
             raise ValueError(f"has the requirement {line!r}, which cannot work here; {remedy}")
         if skips := requirements.names_clients_mesos_py(lines):
             say(_LEAVING_OUT)
+        if "--require-hashes" in lines:
+            # Such a file fixes every version itself, and uv would refuse pins without hashes.
+            pins = []
         lists = {
             "--requirements": [each for each in pins if " @ " not in each],
             # A second requirement for a commit would conflict with the one for its branch. Other
@@ -193,6 +196,9 @@ class _Builder:
         words: list[str | Path] = ["pip", "install", "-r", REQUIREMENTS]
         if requirements.has_local_wheels(lines):
             words.append(_REFRESH)
+        if "--pre" in lines:
+            # uv ignores this option of pip in a file.
+            words.append("--prerelease=allow")
         with tempfile.TemporaryDirectory() as folder:
             for option, content in lists.items():
                 if content:

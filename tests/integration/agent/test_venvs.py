@@ -1,5 +1,6 @@
 """The set-up step that builds virtual environments, with the real uv."""
 
+import hashlib
 import json
 import os
 import shutil
@@ -158,6 +159,19 @@ def test_requirements_take_the_best_release_of_all_indexes(tmp_path, step, index
     publish(tmp_path / "torch", "lib", "1")
     root = requiring(tmp_path / "a", f"--extra-index-url {indexes.url}/torch", "lib")
     assert step(root, SHOW).stdout == "2\n"
+
+
+def test_requirements_with_pre_take_a_prerelease(tmp_path, step):
+    for version in ("1", "2rc1"):
+        publish(tmp_path / "public", "lib", version)
+    assert step(requiring(tmp_path / "a", "--pre", "lib"), SHOW).stdout == "2rc1\n"
+
+
+def test_requirements_that_require_hashes_can_be_pinned(tmp_path, step):
+    digest = hashlib.sha256(publish(tmp_path / "public", "lib", "1").read_bytes()).hexdigest()
+    lines = "--require-hashes", f"lib==1 --hash=sha256:{digest}"
+    step(first := requiring(tmp_path / "a", *lines), SHOW)
+    assert step(requiring(tmp_path / "b", *lines), SHOW, report(first)).stdout == "1\n"
 
 
 def test_lock_is_installed_from_the_agents_mirror(tmp_path, step, indexes):

@@ -289,6 +289,6 @@ def test_reported_versions_are_in_the_answer_but_not_in_the_history():
     scene.framework.start("t1")
     scene.agent.report("t1", pb.TASK_RUNNING, scene.framework, venv_versions=versions)
     assert scene.framework.updates()[-1].venv_versions == versions
-    assert [each.venv_versions for each in scene.ask("t1")] == [versions]
+    assert [each.venv_versions for each in scene.ask()] == [versions]
     [framework] = scene.world.core.cluster.frameworks.values()
     assert not any(each.HasField("venv_versions") for each in framework.tasks["t1"].statuses)
