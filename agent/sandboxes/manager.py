@@ -69,6 +69,7 @@ class SandboxManager:
         self._live = live
         self._secrets.remove_all_but(live)
         self.keeper.recover(live)
+        self._venvs.recover()
         for parts in self.temp_dirs.recover(live):
             self._collector.deletions.remove_temporary(parts)
         runs = (self._collector.run(), self._rotator.run(), self._venvs.run(self._interval_s))
@@ -114,5 +115,5 @@ class SandboxManager:
         return [
             self._work_dir.joinpath(*each.sandbox)
             for each in list(self._live.values())
-            if any(task.info.venv for task in list(each.tasks.values()))
+            if each.has_venv
         ]

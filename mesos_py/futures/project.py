@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from mesos_py.errors import InvalidValue
 from mesos_py.futures.wire import DIRECTORY_VARIABLE
-from mesos_py.model.project_files import NO_DEPENDENCIES
+from mesos_py.model.project_files import no_dependencies_note
 from mesos_py.telemetry import logs
 
 log = logs.get("futures")
@@ -35,7 +35,11 @@ def project_of(given: object, python: object, image: str | None) -> Project:
     root = projects.find_root(here) if isinstance(given, bool) else Path(given).resolve()
     venv = projects.check("project", root, installs=not (python or image))
     if not venv:
-        why = "python= or image= chooses the environment" if python or image else NO_DEPENDENCIES
+        why = (
+            "python= or image= chooses the environment"
+            if python or image
+            else no_dependencies_note(root)
+        )
         log.warning("workers get only the project's files", why=why)
     env = {"UV_PYTHON": f"{sys.version_info.major}.{sys.version_info.minor}"} if venv else {}
     env[DIRECTORY_VARIABLE] = here.relative_to(root).as_posix() if root in here.parents else "."

@@ -28,9 +28,13 @@ printf '%s\n' "$2" >&4
 export MESOS_PY_DIRECTORY="$PWD"
 {
     (unset TERM PWD OLDPWD SSH_AUTH_SOCK SSH_CLIENT SSH_CONNECTION SSH_TTY SSH_ORIGINAL_COMMAND; export -p)
-    # bash reads .bashrc for a remote command only at the first shell level.
-    # In a project, commands start where the task does, and .bashrc must not activate conda.
-    [ "$MESOS_PY_PROJECT" ] && echo 'export SHLVL=1' || echo 'export SHLVL=0; cd 2>/dev/null'
+    # bash reads .bashrc for a remote command only at the first shell level. In a project, it must
+    # not, because it could activate conda.
+    if [ "$MESOS_PY_PROJECT" ]; then
+        echo 'export SHLVL=1; cd "$MESOS_PY_DIRECTORY" || exit'
+    else
+        echo 'export SHLVL=0; cd 2>/dev/null'
+    fi
     echo '[ "$SSH_ORIGINAL_COMMAND" ] && exec "$SHELL" -c "$SSH_ORIGINAL_COMMAND"'
     echo 'cd "$MESOS_PY_DIRECTORY" 2>/dev/null'
     printf '%s\n' "$3"

@@ -35,7 +35,7 @@ def resolved(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _of_project(options: Mapping[str, Any]) -> dict[str, Any]:
-    from mesos_py.model.project_files import NO_DEPENDENCIES
+    from mesos_py.model.project_files import no_dependencies_note
     from mesos_py.uploads import projects
 
     here = Path.cwd()
@@ -48,7 +48,7 @@ def _of_project(options: Mapping[str, Any]) -> dict[str, Any]:
             found["chdir"] = here.relative_to(root).as_posix()
     if not venv:
         in_image = "with --image, the project's packages must be in the image"
-        notes.append(in_image if options["image"] else NO_DEPENDENCIES)
+        notes.append(in_image if options["image"] else no_dependencies_note(root))
     for text in () if options.get("quiet") else notes:
         click.echo(f"mesos-py: note: {text}", err=True)
     return found

@@ -67,8 +67,9 @@ def _text(value: object) -> object:
     return str(value) if isinstance(value, int) else value
 
 
-def _parameter(value: object) -> object:
-    return repr(value) if type(value) is float else _text(value)
+def _parameters(value: object) -> object:
+    values = value if isinstance(value, list) else [value]
+    return [repr(each) if type(each) is float else _text(each) for each in values]
 
 
 def _pattern(value: object) -> object:
@@ -216,7 +217,7 @@ _JOB: Final = _table(
         "setup": _listed(_table(_PROCESS | {"timeout": _duration})),
         "files": _listed(_table({"exclude": _listed()})),
         "labels": _entries(_text),
-        "grid": _entries(_listed(_parameter)),
+        "grid": _entries(_parameters),
         "rlimits": _entries(lambda limit: _unlimited(_number(limit))),
         "secret_files": _entries(lambda path: path),
         "network": _network,

@@ -89,7 +89,7 @@ def test_shell_gets_the_resources_and_files_but_not_the_time_limit(job):
         ("[tool.mesos_py]\ngpus = 1", "did you mean [tool.mesos-py]"),
         ("[tools.mesos-py]\ngpus = 1", "did you mean [tool.mesos-py]"),
         ("[mesos-py]\ngpus = 1", "did you mean [tool.mesos-py]"),
-        ("[tool.mesos-py]\ngpus = ", "line 2"),
+        ("[tool.mesos-py]\ngpus = one\n", "line 2"),
     ],
 )
 def test_mistake_in_the_defaults_is_an_error_that_names_it(job, table, error):

@@ -47,7 +47,7 @@ def test_parallel_limits_how_many_run_at_once(run, world):
         ("--grid lr=1,2 --torch -- a {lr}", "cannot be combined with gang"),
         ("--grid h=[1,2],[3,4] -- a {h}", "write \\, for a comma"),
         ("--grid state=a,b -- a {state}", "is a column"),
-        ("--grid lr=1,2 --output runs/{lr} -- a {lr}", "--output: '{lr}'"),
+        ("--grid lr=1,2 --uri /runs/{lr} -- a {lr}", "--uri: '{lr}'"),
         ("--grid 'v=a b,c' 'echo \"{v}\"'", "a shell would change this value"),
         ("--grid 'v=a;b' --chdir x 'echo {v}'", "a shell would change this value"),
         ("--grid 'v=a;b' -- bash -lc 'echo {v}'", "a shell would change this value"),

@@ -32,7 +32,7 @@ def installed(process):
 
 
 def test_index_of_a_grid_is_repeated_with_its_code_and_versions_20_days_later():
-    world = GpuWorld(checked=False)
+    world = GpuWorld()
     host = world.add_gpu_host(2, gpu_model="a100")
     grid = {"lr": ["0.10", "1e-2"], "seed": ["1", "2", "3"]}
     fields = {"name": "lr", "gpus": 1, "grid": grid, "venv": True, "uris": [CODE]}
@@ -40,7 +40,7 @@ def test_index_of_a_grid_is_repeated_with_its_code_and_versions_20_days_later():
     assert world.finish(number) == "succeeded"
     before = world.record(number)
 
-    world.set_clock(20 * DAY_S)
+    world.start_wall_s += 20 * DAY_S
     world.fail_over()
     host.versions = NEWER
     world.until(lambda: not world.shell.core.state.jobs)
