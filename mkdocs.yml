@@ -130,6 +130,7 @@ nav:
           - reference/jobs/services.md
           - reference/jobs/batch.md
           - reference/jobs/submissions.md
+          - reference/jobs/experiments.md
           - reference/jobs/queue.md
           - reference/jobs/gangs.md
           - reference/jobs/placement.md
