@@ -288,8 +288,6 @@ class AgentState:
         if task.executor.sidecar_exits:
             status.sidecar_exits = task.executor.sidecar_exits
             status.sidecar_down = task.executor.is_sidecar_down
-        if task.venv_versions is not None:
-            status.venv_versions.CopyFrom(task.venv_versions)
         if task.extra_s and state == pb.TASK_RUNNING:
             status.extra_seconds = task.extra_s
         if limit_s := extended_s or (task.status and task.status.extended_limit_seconds):
@@ -310,7 +308,7 @@ class AgentState:
         """Return the cached fields that all of the task's agent-generated statuses share."""
         if task.status_template is None:
             template = task.status_template = pb.TaskStatus(
-                task_id=task.info.task_id, agent_id=self.info.id
+                task_id=task.info.task_id, agent_id=self.info.id, venv_versions=task.venv_versions
             )
             template.executor_id.value = task.executor.key[1]
             where, networks = template.container_status, self.has_networks

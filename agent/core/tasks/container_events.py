@@ -42,7 +42,7 @@ def venv_built(s: AgentState, container_id: str, versions: pb.VenvVersions, now:
     """Report what is installed in a task's environment, now and in all further updates."""
     executor = s.containers[container_id]
     for task in list(executor.tasks.values()):
-        task.venv_versions = versions
+        task.venv_versions, task.status_template = versions, None
         # Otherwise, the task's next update is about to follow.
         if not executor.terminating:
             s.report(task, task.state, now)
