@@ -75,6 +75,8 @@ def is_tracked(path: Path) -> bool:
 def _git(folder: Path, *words: str) -> list[str]:
     argv = ["git", "--no-optional-locks", "--literal-pathspecs", *words]
     env = {name: value for name, value in os.environ.items() if name not in _OF_HOOKS}
+    # Git would pass over a damaged repository, and answer for one around it.
+    env["GIT_CEILING_DIRECTORIES"] = str(enclosing_folders(folder)[-1].parent)
     try:
         ended = subprocess.run(
             argv, cwd=folder, env=env, stdin=subprocess.DEVNULL, capture_output=True, check=True

@@ -80,9 +80,11 @@ def test_folder_that_its_repository_ignores_is_a_project_of_its_own(tmp_path):
     assert origin_of(root) is None
 
 
-def test_repository_that_git_cannot_read_is_refused(tmp_path):
+@pytest.mark.parametrize("name", [".git", ".git/HEAD"])
+def test_repository_that_git_cannot_read_is_refused(tmp_path, name):
+    git(tmp_path, "init")
     with pytest.raises(InvalidValue, match="not a git repository"):
-        sent(write(tmp_path, {".git": "gitdir: /gone"}))
+        sent(write(tmp_path / "p", {name: "gitdir: /gone"}))
 
 
 @pytest.mark.parametrize(
