@@ -14,7 +14,7 @@ import ctypes
 import fcntl
 import os
 import time
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection
 from itertools import islice
 from pathlib import Path
 from typing import Final
@@ -107,7 +107,7 @@ class VenvCache:
                     return True
         return False
 
-    def _remove_if_idle(self, path: Path, but: Container[str] = ()) -> bool:
+    def _remove_if_idle(self, path: Path, but: Collection[str] = ()) -> bool:
         """Empty a cache apart from the names in `but`, and return whether it was idle."""
         with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
             # A task that starts from now on waits for the lock. Only live tasks protect a cache,
