@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from typing import Final
 
 import uv
 
+from agent import venvs
 from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row, step
 from bench.stats import Spread
@@ -33,7 +35,7 @@ _MEASURE: Final = r"find . \( -type d -o -links 1 \) -printf '%k\n'"
 
 def run(quick: bool) -> Result:
     # The quick run needs no package index.
-    packages, runs = ({}, 1) if quick else (_MODULES, 5)
+    packages, runs = ({}, 1) if quick else (_MODULES, 3)
     with processes() as running:
         found = measure(running, packages, runs, "uv" if quick else "setuptools")
     baselines = _PLAIN, _PEER, _PEER_IMPORT, _PEER_DISK
@@ -67,15 +69,17 @@ def measure(
     _, address = running.daemon("master")
     running.daemon("agent", "--master", address, "--resources", "cpus:2;mem:2048")
     client = sys.executable, "-m", "mesos_py.cli", "run", "--master", address, "--mem", "2GB"
-    task, peer = (*client, "--project", "--"), (*tool, "run", "--locked")
+    task = *client, "--project", "--"
+    # Use the agent's cache, to download the packages only once.
+    cache = top / "agent" / venvs.DIRECTORY / f"venvs-{os.getuid()}" / venvs.DOWNLOADS
+    peer = uv.find_uv_bin(), "--cache-dir", str(cache), "run", "--locked"
     check = "python", "-c", _CHECK
     imports = f"python -c 'import {', '.join(['sys', *packages.values()])}'"
 
     samples: dict[str, list[float]] = defaultdict(list)
     samples["first task, with the downloads"].append(_time(root, *task, *check))
-    # Fill the remaining caches.
+    # Fill the cache of bytecode.
     _time(root, *task, "sh", "-c", imports)
-    _time(shutil.copytree(root, top / "first-copy"), *peer, *check)
     for number in range(runs):
         copies = [shutil.copytree(root, top / f"copy-{number}{each}") for each in "ab"]
         for name, folder in projects.items():
