@@ -18,9 +18,10 @@ def share(environment: Path, store: Path) -> None:
     """Make the `__pycache__` of each folder of each package a link to a folder in `store`."""
     for distribution in versions.distributions(environment):
         record = (distribution / "RECORD").read_text(errors="surrogateescape").splitlines()
+        # Python compares only a source's size and second, so hashes must keep two builds apart.
+        hashed = (line for line in record if ".py,sha" in line)
         # Scripts are outside site-packages, and contain the sandbox's path.
-        sources = sorted(line for line in record if ".py," in line and not line.startswith(".."))
-        # The lines have the sources' hashes, so two builds of one version stay apart.
+        sources = sorted(line for line in hashed if not line.startswith(".."))
         digest = hashlib.sha256(ascii(sources).encode()).hexdigest()[:16]
         shared = store / f"{distribution.stem}-{digest}"
         for folder in {posixpath.dirname(line.partition(",")[0]) for line in sources} - {""}:

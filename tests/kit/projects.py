@@ -1,5 +1,6 @@
 """Small Python projects whose packages install without a network."""
 
+import base64
 import contextlib
 import functools
 import hashlib
@@ -86,12 +87,17 @@ def publish(folder, name, version, code="", requires=()):
         f"{info}/METADATA": metadata + "".join(f"Requires-Dist: {each}\n" for each in requires),
         f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
     }
-    files[f"{info}/RECORD"] = "".join(f"{name},,\n" for name in (*files, f"{info}/RECORD"))
+    record = [f"{member},sha256={_digest(text)},{len(text)}" for member, text in files.items()]
+    files[f"{info}/RECORD"] = "\n".join([*record, f"{info}/RECORD,,\n"])
     folder.mkdir(parents=True, exist_ok=True)
     with zipfile.ZipFile(path := folder / f"{module}-{version}-py3-none-any.whl", "w") as wheel:
         for member, text in files.items():
             wheel.writestr(zipfile.ZipInfo(member), text)
     return path
+
+
+def _digest(text):
+    return base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).decode().rstrip("=")
 
 
 class _Indexes(http.server.SimpleHTTPRequestHandler):
