@@ -52,7 +52,7 @@ class SandboxFlags:
         50 << 30,
         kind=flags.size_bytes,
         group="Fetcher",
-        help="Size of all Python package caches above which those of idle users are removed",
+        help="Size of all Python package caches above which the largest are emptied",
     )
     outputs_retention_s: float = flag(
         2_592_000.0,

@@ -1,7 +1,7 @@
 """Limit the size of the users' package caches. `agent.venvs` describes their layout.
 
-A cache is kept or removed as a whole, because only uv knows its structure. It stays while its user
-has a task with an environment, which needs its interpreter and shares its files.
+A cache is kept or removed as a whole, because only uv knows its structure. While its user has a task
+with an environment, only the downloads can go, since the task has its own links to their files.
 
 Each user can write to their own cache, so this module follows no links and trusts no content.
 """
@@ -70,7 +70,7 @@ class VenvCache:
             await asyncio.to_thread(self.prune, time.time())
 
     def prune(self, now_wall_s: float) -> None:
-        """Remove the idle caches that are old, and the largest ones while above the limit."""
+        """Remove the idle caches that are old, and shrink the largest while above the limit."""
         sizes: dict[Path, int] = {}
         for path, *_ in directories(self._work_dir):
             with contextlib.suppress(OSError):
@@ -83,13 +83,29 @@ class VenvCache:
                 break
             # Another user's running tasks must not cost a user their even part of the limit.
             is_large = sizes[path] > self._max_bytes / sum(map(bool, sizes.values()))
-            if is_large and self._remove_if_idle(path):
-                sizes[path] = 0
+            if is_large and self._shrink(path):
+                sizes[path] = self._size(path, now_wall_s)
 
     def clear(self) -> None:
-        """Remove the caches that no live task uses."""
+        """Remove all that live tasks can do without."""
         for each in directories(self._work_dir):
-            self._remove_if_idle(each.path)
+            self._shrink(each.path)
+
+    def _shrink(self, path: Path) -> bool:
+        """Remove an idle cache, or the downloads of a mostly unused one. Return whether it did."""
+        if self._remove_if_idle(path):
+            return True
+        with contextlib.suppress(OSError), sandbox.open_root(str(path)) as fd:
+            with sandbox.closing(sandbox.open_directory(fd, [venvs.DOWNLOADS])) as downloads:
+                stored = measure_tree(downloads).bytes
+            shared = measure_tree(fd).bytes - measure_tree(fd, linked_folder=venvs.DOWNLOADS).bytes
+            # The next task downloads the shared files again, which must cost less than is freed.
+            if stored > 2 * shared:
+                # This fails while a task builds its environment.
+                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                self._take(path, fd, [venvs.DOWNLOADS])
+                return True
+        return False
 
     def _size(self, path: Path, now_wall_s: float) -> int:
         with sandbox.open_root(str(path)) as fd:

@@ -14,7 +14,6 @@ LOCK: Final = "uv.lock"
 REQUIREMENTS: Final = "requirements.txt"
 # A task's virtual environment in its sandbox, and the name of the set-up step that creates it.
 VENV: Final = ".venv"
-NO_DEPENDENCIES: Final = f"the project has no {LOCK} or {REQUIREMENTS}, so nothing is installed"
 # The folder in the environment that a task has in JUPYTER_PATH.
 JUPYTER_DATA: Final = "share/mesos-py/jupyter"
 # The modification time of a lock that the set-up step has rewritten, and that is thus no result.
@@ -50,7 +49,7 @@ def no_dependencies_note(root: Path) -> str:
                 f"the project's {name} is for conda, so nothing is installed; list the packages in "
                 f"{REQUIREMENTS} or {LOCK}, or use --here to run in your active conda environment"
             )
-    return NO_DEPENDENCIES
+    return f"the project has no {LOCK} or {REQUIREMENTS}, so nothing is installed"
 
 
 def read_pyproject(root: Path) -> dict[str, Any]:

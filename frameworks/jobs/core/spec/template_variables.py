@@ -15,7 +15,8 @@ _PROVIDED: Final = (
     *("MESOS_AGENT_ID", "MESOS_ALLOCATION_ROLE", "MESOS_CONTAINER_ID", "MESOS_DIRECTORY"),
     *("MESOS_EXECUTOR_ID", "MESOS_FRAMEWORK_ID", "MESOS_PORTS", "MESOS_SANDBOX", "MESOS_SLAVE_ID"),
     *("MESOS_TASK_", "MESOS_PY_AGENT_PYTHON", "MESOS_PY_DEVICES_", "MESOS_PY_FILES_URL"),
-    *("MESOS_PY_KEEP_PATH", "MESOS_PY_SCHEDULED_TIME", "UV_NO_SYNC", "CUDA_", "NVIDIA_"),
+    *("MESOS_PY_KEEP_PATH", "MESOS_PY_SCHEDULED_TIME", "CUDA_", "NVIDIA_"),
+    *("VIRTUAL_ENV", "JUPYTER_PATH"),
 )
 # The job fields with which a task gets further variables that are not known in advance.
 _OPEN_ENDED: Final = ("compat_env", "gang", "gpus", "resources")

@@ -57,12 +57,25 @@ def test_cache_is_removed_after_thirty_idle_days(world):
 
 @pytest.mark.needs("root")
 def test_cache_in_use_stays_and_does_not_displace_a_light_user(world):
-    os.chown(world.add("ann", 5, days=40).parent, 4321, -1)
+    os.chown((downloads := world.add("ann", 5, days=40)).parent, 4321, -1)
     world.start_task(4321)
+    (world.live[0] / "installed").hardlink_to(downloads / "data")
     world.add("ben")
     assert world.left() == ["ann/downloads", "ben/downloads"]
     world.cache.clear()
     assert world.left() == ["ann/downloads"]
+
+
+def test_full_disk_takes_the_unused_downloads_of_a_user_who_has_a_task(world):
+    cache = world.add("ann", 3).parent
+    world.add("ann", folder=venvs.INTERPRETERS)
+    world.start_task()
+    with sandbox.open_root(str(cache)) as build:
+        fcntl.flock(build, fcntl.LOCK_SH)
+        world.cache.clear()
+        assert (cache / venvs.DOWNLOADS).exists()
+    world.cache.clear()
+    assert world.left() == ["ann/python"]
 
 
 def test_shared_environment_of_an_older_release_stays_until_its_user_is_idle(world):
