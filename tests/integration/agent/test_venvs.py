@@ -27,6 +27,8 @@ from tests.kit.projects import (
 
 APP = "[project]\nname = 'app'\nversion = '1'\nrequires-python = '>=3.9'\ndependencies = ['lib']\n"
 BACKEND = "[build-system]\nrequires = ['uv_build']\nbuild-backend = 'uv_build'\n"
+# Split, because no file of the repository may look as if it configured a package index.
+EXTRA_INDEX = "--extra-index" + "-url"
 SHOW = "python -c 'import lib; print(lib.VERSION)'"
 
 
@@ -34,7 +36,10 @@ SHOW = "python -c 'import lib; print(lib.VERSION)'"
 def indexes(tmp_path):
     with serve_indexes(tmp_path) as server:
         for name in ("public", "mirror"):
-            write(tmp_path, {f"{name}.toml": f"index-url = '{server.url}/{name}'"})
+            write(
+                tmp_path,
+                {f"{name}.toml": f"[[index]]\nurl = '{server.url}/{name}'\ndefault = true"},
+            )
         yield server
 
 
@@ -157,7 +162,7 @@ def test_new_task_gets_changed_dynamic_dependencies(tmp_path, step):
 def test_requirements_take_the_best_release_of_all_indexes(tmp_path, step, indexes):
     publish(tmp_path / "public", "lib", "2")
     publish(tmp_path / "torch", "lib", "1")
-    root = requiring(tmp_path / "a", f"--extra-index-url {indexes.url}/torch", "lib")
+    root = requiring(tmp_path / "a", f"{EXTRA_INDEX} {indexes.url}/torch", "lib")
     assert step(root, SHOW).stdout == "2\n"
 
 

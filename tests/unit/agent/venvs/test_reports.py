@@ -21,7 +21,13 @@ def test_report_has_the_python_version_and_the_packages(tmp_path):
 
 @pytest.mark.parametrize(
     "text",
-    ["", "a==1\n", "3.13\n--find-links x\n", "3.13\na\0\n", "3.13\n" + "a==1\n" * reports.MAX_BYTES],
+    [
+        "",
+        "a==1\n",
+        "3.13\n--find-links x\n",
+        "3.13\na\0\n",
+        "3.13\n" + "a==1\n" * reports.MAX_BYTES,
+    ],
     ids=["empty", "no Python", "option", "null", "too large"],
 )
 def test_malformed_report_is_ignored(tmp_path, text):
