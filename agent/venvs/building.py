@@ -144,12 +144,15 @@ class _Builder:
             self._relock(lock)
         if locks.has_local_wheels(lock):
             self._uv(*words, _REFRESH)
-            return
+        else:
+            self._install_fixed_versions(*words)
+
+    def _install_fixed_versions(self, *words: str | Path) -> None:
         try:
             # Once the cache has the packages and the build backend, a task needs no index.
             self._uv(*words, "--offline", is_silent=True)
         except subprocess.CalledProcessError:
-            say(f"installing the packages of {LOCK}")
+            say(f"installing the packages of {self._file}")
             self._uv(*words)
 
     def _relock(self, old: str) -> None:
@@ -204,7 +207,8 @@ class _Builder:
                 if content:
                     (path := Path(folder, f"{option[2:]}.txt")).write_text("\n".join(content))
                     words += option, path
-            self._uv(*words)
+            is_fixed = pins and _REFRESH not in words
+            (self._install_fixed_versions if is_fixed else self._uv)(*words)
 
     def _uv(self, *words: str | Path, is_silent: bool = False) -> None:
         running.run([self._program, *words], self._variables, is_silent=is_silent)

@@ -338,3 +338,11 @@ def test_workspace_members_and_chosen_extras_are_installed(tmp_path, step):
 def test_frozen_editable_install_is_refused_with_the_remedy(tmp_path, step):
     root = write(tmp_path / "a", {"requirements.txt": "-e /laptop/study\n"})
     assert "write `-e .`" in step(root).stderr
+
+
+def test_later_task_of_a_run_needs_no_index(tmp_path, step, indexes):
+    publish(tmp_path / "public", "lib", "1")
+    step(first := requiring(tmp_path / "a", "lib"), SHOW)
+    indexes.requests.clear()
+    assert step(requiring(tmp_path / "b", "lib"), SHOW, report(first)).stdout == "1\n"
+    assert not indexes.requests
