@@ -28,7 +28,7 @@ exec "$0/python" -m ipykernel_launcher "$@"
 
 
 def add_uv(environment: Path, program: str, settings: Mapping[str, str]) -> None:
-    """Add a `uv` that has the build's settings, unless its caller sets the same variables."""
+    """Add a `pip`, and a `uv` that has the build's settings, unless its caller sets them."""
     defaults = "\n".join(
         f'[ "${name}" ] || export {name}={shlex.quote(value)}' for name, value in settings.items()
     )
@@ -37,6 +37,10 @@ def add_uv(environment: Path, program: str, settings: Mapping[str, str]) -> None
     path.unlink(missing_ok=True)
     path.write_text(_UV.format(defaults=defaults, program=shlex.quote(program)))
     path.chmod(0o755)
+    # Without this, `pip install` would find the host's pip, and change another Python.
+    if not (pip := environment / "bin/pip").exists():
+        pip.write_text(f'#!/bin/sh\nexec {shlex.quote(str(path))} pip "$@"\n')
+        pip.chmod(0o755)
 
 
 def add_kernel(environment: Path) -> None:

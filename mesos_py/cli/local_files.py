@@ -28,14 +28,13 @@ def files_of(options: dict[str, Any]) -> LocalFiles:
         return LocalFiles(paths, exclude, _ignored_hint(project, options), project)
     if exclude and not paths:
         raise InvalidValue("--upload-exclude", exclude[0], "requires --upload")
+    if options.get("here"):
+        return LocalFiles(
+            hint=f"--here sends no files, so the agent must have {options['chdir']!r}"
+        )
     words = _words(options)
     # Upload nothing implicitly if a URI or the image may provide the program.
-    if (
-        not words
-        or options.get("here")
-        or options.get("uris")
-        or (options.get("image") and not paths)
-    ):
+    if not words or options.get("uris") or (options.get("image") and not paths):
         return LocalFiles(paths, exclude)
     program = words[0]
     is_local = _is_file(program) and not program.startswith("/")

@@ -58,6 +58,7 @@ def uploaded(
     project: Path | None = None,
     outputs: Sequence[str] = (),
     mounted: Sequence[str] = (),
+    secrets: Sequence[str] = (),
 ) -> Iterator[list[str]]:
     """Upload `paths` and a project, and yield a list with the upload's URI, if there are files.
 
@@ -85,6 +86,7 @@ def uploaded(
             project=project,
             outputs=outputs,
             mounted=mounted,
+            secrets=secrets,
         )
         with contextlib.nullcontext() if quiet else progress_display(say) as progress:
             upload.open(progress)

@@ -59,10 +59,10 @@ def script_of(command: str | Sequence[str]) -> str:
     """Return the part of a command that a shell interprets, or ""."""
     if isinstance(command, str):
         return command
-    match split_chdir(command)[1]:
-        case [shell, option, script, *_] if _SHELL.fullmatch(shell):
-            return script if _SCRIPT_OPTION.fullmatch(option) else ""
-    return ""
+    # The shell may follow a launcher such as `env`, and may have other options before -c.
+    words = iter(split_chdir(command)[1])
+    has_script = any(map(_SHELL.fullmatch, words)) and any(map(_SCRIPT_OPTION.fullmatch, words))
+    return next(words, "") if has_script else ""
 
 
 def as_shell_text(words: Sequence[str]) -> str:

@@ -6,17 +6,26 @@ import re
 from typing import Final
 
 HIDDEN: Final = "***"
-_NAME: Final = r"(?<![\w.-])(?:[\w.-]{0,80}[_.-])?(?:api)?(?:token|key|secret|password|passwd)"
-_IS_CREDENTIAL: Final = re.compile(_NAME, re.IGNORECASE)
-# As in `HF_TOKEN=abc`, `--api-key abc` and `?token=abc`.
+_PREFIX: Final = r"[\w.-]{0,80}"
+# Programs have settings such as --pad-token and --sort-key, so in lower case, a token or key counts
+# only if its name says more.
+_NAMES: Final = (
+    rf"{_PREFIX}(?i:secret|password|passwd)",
+    rf"(?:{_PREFIX}[_.-])?(?i:(?:api|access|auth|secret|hf|hub|wandb|github)[_-]?(?:token|key))",
+    rf"(?:{_PREFIX}_)?(?:TOKEN|KEY)",
+    r"-{0,2}token",
+)
+_NAME: Final = rf"(?<![\w.-])(?:{'|'.join(_NAMES)})"
+_IS_CREDENTIAL: Final = re.compile(_NAME)
+# As in `HF_TOKEN=abc`, `--api-key abc` and `Authorization: Bearer abc`.
 _ARGUMENT: Final = re.compile(
-    rf"""({_NAME}=|(?=-){_NAME} +(?!-))(?:'[^']*'|"[^"]*"|[^\s'"]+)""", re.IGNORECASE
+    rf"""({_NAME}=|(?=-){_NAME} +(?!-)|\bBearer )(?:'[^']*'|"[^"]*"|[^\s'"]+)"""
 )
 _URL_LOGIN: Final = re.compile(r"(?<=://)[^/@\s]+(?=@)")
 
 
 def masked(text: str) -> str:
-    """Hide the logins in URLs, and the values whose names end in "token", "key" and the like."""
+    """Hide the logins in URLs, and the values of variables and options that name a credential."""
     return _ARGUMENT.sub(rf"\1{HIDDEN}", _URL_LOGIN.sub(HIDDEN, text))
 
 

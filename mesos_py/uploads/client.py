@@ -62,6 +62,7 @@ class Upload:
         outputs: The tasks' output patterns. The project's files that match are not sent.
         mounted: The sandbox paths at which the tasks have mounts. The project's files there are not
             sent.
+        secrets: Local files that tasks get as secrets. They are left out of every folder.
 
     Attributes:
         size: The size of the archive in bytes. Set by `open`.
@@ -81,6 +82,7 @@ class Upload:
         project: str | os.PathLike[str] | None = None,
         outputs: Sequence[str] = (),
         mounted: Sequence[str] = (),
+        secrets: Iterable[str] = (),
     ) -> None:
         for field, value in (("paths", paths), ("exclude", exclude), ("outputs", outputs)):
             if isinstance(value, str | os.PathLike):
@@ -96,6 +98,8 @@ class Upload:
             ignored = projects.Ignored(root, outputs, self._note, mounted)
             self._sources = [projects.in_place(root, each) for each in self._sources]
             self._sources.insert(0, packing.Source(str(root), PurePosixPath(), ignored))
+        if hidden := set(map(os.path.realpath, secrets)):
+            self._sources = [self._without(hidden, each) for each in self._sources]
         self._client = OperatorClient(
             master, election_timeout_s=ELECTION_TIMEOUT_S, identity=identity
         )
@@ -105,6 +109,16 @@ class Upload:
         self._digest = ""
         self._durable = durable
         self.size = self.copies = 0
+
+    def _without(self, secrets: set[str], source: packing.Source) -> packing.Source:
+        def skip(path: Path) -> bool:
+            if source.skip and source.skip(path):
+                return True
+            if is_secret := os.path.realpath(path) in secrets:
+                self._note(f"{os.path.relpath(path)!r} is sent only as a secret")
+            return is_secret
+
+        return source._replace(skip=skip)
 
     @property
     def uri(self) -> str:

@@ -193,8 +193,8 @@ def _walk(
     follow: bool = False,
 ) -> Iterator[Entry]:
     try:
-        info = _describe(path, name, Path(path).stat(follow_symlinks=follow))
-        children = sorted(Path(path).iterdir()) if info.isdir() else []
+        info = _describe(path, name, os.stat(path, follow_symlinks=follow))  # noqa: PTH116
+        children = sorted(Path(path).iterdir(), key=str) if info.isdir() else []
     except OSError as error:
         raise _unreadable(path, error) from None
     if name.parts:
@@ -275,7 +275,11 @@ def _content(entry: Entry) -> Iterator[bytes]:
 
 
 def _packed_size(entry: Entry) -> int:
-    return len(entry.header()) + entry.info.size + _padding(entry)
+    # Building a header is slow, and only a long name makes it longer than one block.
+    names = entry.info.name + entry.info.linkname
+    is_short = names.isascii() and len(names) < tarfile.LENGTH_NAME
+    header = tarfile.BLOCKSIZE if is_short else len(entry.header())
+    return header + entry.info.size + _padding(entry)
 
 
 def _padding(entry: Entry) -> int:

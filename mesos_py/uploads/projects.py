@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection, Sequence
-from functools import cached_property, reduce
+from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
@@ -66,7 +66,9 @@ def in_place(root: Path, source: Source) -> Source:
 
 
 class Ignored:
-    """A test for the paths to leave out of a project. The caller must not enter such folders.
+    """A test for the paths to leave out of a project.
+
+    The caller must test a folder before its contents, and must not enter a folder that is left out.
 
     The project is what Git says it is: the tracked files, and the other files that are not ignored.
     A submodule or a nested clone answers for its own files. Whatever else is left out although Git
@@ -87,71 +89,78 @@ class Ignored:
         warn: Callable[[str], None],
         mounted: Collection[str] = (),
     ) -> None:
-        self._given, self._root = root, root.resolve()
-        self._outputs, self._warn = Selection(outputs), warn
-        self._mounted = set(map(Path, mounted))
+        # A project can have 100,000 files, for which strings are several times quicker than Path.
+        self._given, self._root = str(root / "_").removesuffix("_"), root.resolve()
+        self._warn, self._mounted = warn, set(mounted)
         self._warned: set[str] = set()
-        # The folders for which Git has answered, and what it ignores in them.
-        self._repositories: set[Path] = set()
-        self._ignored: set[Path] = set()
-        self._ask_git(self._root)
+        # What the outputs select in each folder, by the folder's path in the project.
+        self._outputs = {"": Selection(outputs)}
+        # The folders for which Git answers, and the paths that it ignores.
+        self._in_git: set[str] = set()
+        self._ignored: set[str] = set()
+        self._ask_git("")
         top = enclosing_folders(self._root)[-1]
-        self._has_submodules = bool(self._repositories) and (top / ".gitmodules").exists()
+        self._has_submodules = bool(self._in_git) and (top / ".gitmodules").exists()
 
     def __call__(self, path: Path) -> bool:
-        below = path.relative_to(self._given)
-        if str(below) in _ALWAYS_SENT:
+        below = str(path).removeprefix(self._given).replace(os.sep, "/")
+        if below in _ALWAYS_SENT:
             return False
-        path = self._root / below
-        is_folder = os.path.isdir(path) and not path.is_symlink()  # noqa: PTH112
-        if path.name in _NEVER_SENT or self._is_ignored(path, is_folder=is_folder):
+        parent, _, name = below.rpartition("/")
+        is_folder = path.is_dir(follow_symlinks=False)
+        if name in _NEVER_SENT or self._is_ignored(parent, below, is_folder=is_folder):
             return True
-        if reason := self._obstacle(path, below, is_folder=is_folder):
-            if self._is_in_repository(path) and not path.is_symlink() and git.is_tracked(path):
-                self._warn(f"{str(below)!r} is not sent although Git tracks it, because {reason}")
+        if below in self._mounted:
+            if not path.is_symlink():
+                self._warn(f"{below!r} is not sent, because a mount takes its place")
             return True
+        if reason := _obstacle(path, below, is_folder=is_folder):
+            if parent in self._in_git and git.is_tracked(self._root / below):
+                self._warn(f"{below!r} is not sent although Git tracks it, because {reason}")
+            return True
+        selection = self._outputs[parent].below(name)
         if is_folder:
-            self._enter(path, below)
+            self._outputs[below] = selection
+            self._enter(parent, below)
             return False
-        if not (found := reduce(Selection.below, below.parts, self._outputs).matched):
+        if not (found := selection.matched):
             return False
-        if found[0] not in self._warned and not path.name.startswith(".git"):
+        if found[0] not in self._warned and not name.startswith(".git"):
             self._warned.add(found[0])
             self._warn(f"the output {found[0]!r} is not sent as part of the project")
         return True
 
-    def _obstacle(self, path: Path, below: Path, *, is_folder: bool) -> str:
-        """Return why a path cannot be part of a project, or ""."""
-        if below in self._mounted:
-            return "a mount takes its place"
-        if path.name == VENV or ((is_folder or path.is_symlink()) and is_environment(path)):
-            return "an environment works only on this machine"
-        if str(below) in ("stdout", "stderr") and not is_folder:
-            return "it would replace the task's log"
-        return "`mesos-py cp` made it" if is_added_by_copy(path.name) else ""
-
-    def _enter(self, folder: Path, below: Path) -> None:
+    def _enter(self, parent: str, below: str) -> None:
+        folder = self._root / below
         if is_repository(folder):
-            self._ask_git(folder)
-        elif self._has_submodules and not any(folder.glob("*")) and git.is_tracked(folder):
-            remedy = "run `git submodule update --init --recursive`"
-            self._warn(f"the submodule {str(below)!r} is empty; {remedy}")
+            self._ask_git(below)
+        elif parent in self._in_git:
+            self._in_git.add(below)
+            if self._has_submodules and not any(folder.glob("*")) and git.is_tracked(folder):
+                remedy = "run `git submodule update --init --recursive`"
+                self._warn(f"the submodule {below!r} is empty; {remedy}")
 
-    def _ask_git(self, folder: Path) -> None:
-        if (status := git.status_of(folder)) is not None:
-            self._repositories.add(folder)
-            self._ignored |= status.ignored
+    def _ask_git(self, below: str) -> None:
+        if (status := git.status_of(self._root / below)) is not None:
+            self._in_git.add(below)
+            self._ignored.update(each.relative_to(self._root).as_posix() for each in status.ignored)
 
-    def _is_in_repository(self, path: Path) -> bool:
-        return self._root in self._repositories or not self._repositories.isdisjoint(path.parents)
-
-    def _is_ignored(self, path: Path, *, is_folder: bool) -> bool:
-        if self._is_in_repository(path):
-            return path in self._ignored
-        return self._ignore_files.match(path, is_folder=is_folder)
+    def _is_ignored(self, parent: str, below: str, *, is_folder: bool) -> bool:
+        if parent in self._in_git:
+            return below in self._ignored
+        return self._ignore_files.match(self._root / below, is_folder=is_folder)
 
     @cached_property
     def _ignore_files(self) -> IgnoreFiles:
         from mesos_py.uploads.ignore_files import IgnoreFiles
 
         return IgnoreFiles(self._root)
+
+
+def _obstacle(path: Path, below: str, *, is_folder: bool) -> str:
+    """Return why a path cannot be part of a project, or ""."""
+    if path.name == VENV or ((is_folder or path.is_symlink()) and is_environment(path)):
+        return "an environment works only on this machine"
+    if below in ("stdout", "stderr") and not is_folder:
+        return "it would replace the task's log"
+    return "`mesos-py cp` made it" if is_added_by_copy(path.name) else ""

@@ -12,6 +12,7 @@ from dataclasses import asdict
 from functools import cached_property
 from typing import Any, Final, Literal
 
+from frameworks.jobs.cli.files.sources import secret_sources
 from frameworks.jobs.client.decoding import build
 from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
@@ -144,9 +145,13 @@ class SubmissionCalls(DefinitionCalls):
 
     def _secrets_of(self, number: int) -> object:
         record = self.record(number, 0)
+        expired = f"the secrets of submission {number} are no longer stored"
         # Without logins, anyone can submit a job that names your files as its secrets.
         if record["user"] != self._default_user():
-            raise Conflict(f"submission {number} has secrets, and runs as {record['user']!r}")
+            raise Conflict(f"{expired}, and it ran as {record['user']!r}; submit it again")
+        # A relative path belongs to a job file, whose place is unknown.
+        if not all(each.startswith(("/", "~")) for each in secret_sources(record).values()):
+            raise Conflict(f"{expired}; submit its job file again")
         job = {key: record[key] for key in (*_SECRET_FIELDS, "image") if key in record}
         return request_of(job | {"command": "true"}, None, None, is_submission=True).body["secrets"]
 

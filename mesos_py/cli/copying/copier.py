@@ -48,6 +48,8 @@ class Copier:
 
     Attributes:
         code: The exit code so far.
+        are_outputs_optional: Whether a copy is complete without an output that was never written.
+        unwritten: The latest report of such an output.
     """
 
     def __init__(self, client: OperatorClient, program: str, *, quiet: bool) -> None:
@@ -56,6 +58,7 @@ class Copier:
         self._reasons: Counter[str] = Counter()
         self._backups = 0
         self.code = Exit.OK
+        self.are_outputs_optional, self.unwritten = False, ""
 
     @property
     def has_all_written(self) -> bool:
@@ -73,6 +76,9 @@ class Copier:
 
     def warn(self, path: str, reason: str) -> None:
         """Report that the copy at a local path is incomplete."""
+        if self.are_outputs_optional and reason.startswith(NOT_WRITTEN):
+            self.unwritten = reason
+            return
         self.code = Exit.INCOMPLETE
         self._reasons[reason] += 1
         if self._reasons[reason] > _MAX_REPEATS:

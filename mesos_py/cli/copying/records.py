@@ -52,7 +52,7 @@ def table_of(record: Mapping[str, Any], dest: Path) -> str:
     """Return a CSV table with the parameters, the state and the folder of each index."""
     text = io.StringIO()
     index, *others = TABLE_COLUMNS
-    table = csv.DictWriter(text, [index, *record.get("grid", ()), *others])
+    table = csv.DictWriter(text, [index, *record.get("grid", ()), *others], lineterminator="\n")
     table.writeheader()
     for each in record["indices"]:
         values = {name: _as_text(value) for name, value in each.get("parameters", {}).items()}

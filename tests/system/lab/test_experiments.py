@@ -45,6 +45,7 @@ def test_three_commands_train_a_grid_fetch_it_and_repeat_one_index(lab, project)
         f"--lr {lr} --seed {seed} tuned rows first 1 1" for lr in ("0.10", "0.01") for seed in "123"
     ]
     assert rows[4] == {"index": "4", "lr": "0.01", "seed": "2", "state": "succeeded", "folder": "4"}
+    assert b"\r" not in (results / "indices.csv").read_bytes()
     record = json.loads((results / "mesos-py-record.json").read_text())
     assert record["git"] == {"commit": git(project, "rev-parse", "HEAD"), "changed": False}
     assert record["packages"] == ["dep==1"]
@@ -61,6 +62,11 @@ def test_three_commands_train_a_grid_fetch_it_and_repeat_one_index(lab, project)
     assert {each: each.read_bytes() for each in results.rglob("*") if each.is_file()} == before
 
 
+def test_run_sends_a_secret_only_as_a_secret_and_need_not_write_the_default_outputs(lab, project):
+    write(project, {"token": "s3cret"})
+    assert cli(lab.ann, "run --secret-file key=token -- sh -c cat<key;cat<token;true") == "s3cret"
+
+
 def test_ssh_and_rsync_of_a_projects_shell_start_in_the_project(lab, project):
     ann = lab.ann
     with ann.terminal("shell", "--name", "dev", program=("env", "-C", "study", *MESOS_PY)) as shell:
@@ -68,3 +74,6 @@ def test_ssh_and_rsync_of_a_projects_shell_start_in_the_project(lab, project):
     write(ann.files, {"edit.py": "import study; print(study.label())"})
     ann.output("rsync", "edit.py", "dev.mesos:")
     assert ann.output("ssh", "dev.mesos", "cat tuned.json; python edit.py") == "tunedfirst 1"
+    assert "dep==1" in ann.output("ssh", "dev.mesos", "pip freeze")
+    ann.run(*MESOS_PY, "cp", "dev", "edits")
+    assert (ann.files / "edits/edit.py").exists()

@@ -86,7 +86,7 @@ def follow(
     if "outputs" in job:
         from frameworks.jobs.cli.run.outputs import copy_back
 
-        copy_code = copy_back(master, submitted, tracker, quiet=options["quiet"])
+        copy_code = copy_back(master, submitted, tracker, options)
         return code or copy_code
     return code
 

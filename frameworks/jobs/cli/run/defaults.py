@@ -32,11 +32,13 @@ _PARAMETERS: Final = {
 }
 _OF_SANDBOX: Final = ("project", "image", "outputs", "mounts")
 _OF_SWEEP: Final = ("parallel", "max_failures")
-# A forgotten shell must not get the days that the project's training needs.
+# A forgotten shell must not get the days that the project's training needs, and the results of a
+# shell are all its edits.
 _OF_UNATTENDED: Final = (
     *_OF_SWEEP,
     "timeout",
     "timeout_notice",
+    "outputs",
     "retries",
     "preemptible",
     "kill_signal",
@@ -90,7 +92,11 @@ def _find() -> tuple[Path, Json] | None:
                     f"has [tool.{_TABLE}], but the project is {str(root)!r}; move the table there"
                 )
                 raise InvalidValue(_FILE, str(path), reason)
-            return (path, table) if root == path.parent else None
+            if root == path.parent:
+                return path, table
+            why = f"because the project is {str(root)!r}"
+            click.echo(f"mesos-py: note: ignoring the defaults in {str(path)!r}, {why}", err=True)
+            return None
     return None
 
 
@@ -118,15 +124,17 @@ def _validated(path: Path, table: Json) -> Json:
     from frameworks.jobs.core.spec.job import FIELDS
     from mesos_py.config import fields
 
+    reason = f"cannot be a default; these can: {', '.join(sorted(_PARAMETERS))}"
     try:
-        reason = f"cannot be a default; these can: {', '.join(sorted(_PARAMETERS))}"
         fields.refuse(table, (key for key in FIELDS if key not in _PARAMETERS), reason)
         job, spec, _ = intake.read(table | {"name": "job", "type": "batch", "command": "true"})
         for key in job.keys() & {"project", "notify"}:
             fields.boolean(key, job[key])
     except InvalidValue as error:
         field = f"{os.path.relpath(path)}: tool.{_TABLE}.{error.field}"
-        raise InvalidValue(field, error.value, error.reason) from None
+        # The job file's own error would list fields that are not allowed here.
+        is_unknown = error.field in table and "allowed" in error.reason
+        raise InvalidValue(field, error.value, reason if is_unknown else error.reason) from None
     job |= {"timeout": spec.timeout_s, "kill_grace": spec.kill_grace_s}
     job |= {key: str(job[key]) for key in job.keys() & {"mem", "disk", "timeout_notice"}}
     return {key: job[key] for key in table}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from frameworks.jobs.cli.run.fields import Options
 from frameworks.jobs.cli.run.submitting import PROGRAM, Submitted, say, unique_name
 from frameworks.jobs.cli.run.tracker import Tracker
 from mesos_py.base.exit_codes import Exit
@@ -17,7 +18,7 @@ from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_master
 
 
-def copy_back(master: str | None, submitted: Submitted, tasks: Tracker, *, quiet: bool) -> Exit:
+def copy_back(master: str | None, submitted: Submitted, tasks: Tracker, options: Options) -> Exit:
     """Copy the outputs of an ended run, and return the exit code for the copy.
 
     A single task's outputs go where the command would have written them locally, but only if the
@@ -32,8 +33,8 @@ def copy_back(master: str | None, submitted: Submitted, tasks: Tracker, *, quiet
         code, text = Exit.INCOMPLETE, f"the outputs were not copied{advice}"
     else:
         with OperatorClient(master or default_master()) as client:
-            code, text = _copy(client, submitted, origins, advice, quiet=quiet)
-    if code or not quiet:
+            code, text = _copy(client, submitted, origins, advice, options)
+    if code or not options["quiet"]:
         say(text)
     return code
 
@@ -43,10 +44,10 @@ def _copy(
     submitted: Submitted,
     origins: dict[int, Origin],
     advice: str,
-    *,
-    quiet: bool,
+    options: Options,
 ) -> tuple[Exit, str]:
-    copier = Copier(client, PROGRAM, quiet=quiet)
+    copier = Copier(client, PROGRAM, quiet=options["quiet"])
+    copier.are_outputs_optional = options.get("are_outputs_optional", False)
     job, source = submitted.fields, Source("", OUTPUTS, "")
     is_sweep = job["instances"] > 1
     dest = Path(
@@ -67,4 +68,6 @@ def _copy(
     if copier.finish():
         advice = "" if copier.has_all_written else advice
         return copier.code, f"the outputs in {where} are incomplete{advice}"
+    if copier.unwritten:
+        return Exit.OK, f"{copier.unwritten}; any other outputs are in {where}"
     return Exit.OK, f"copied {', '.join(job['outputs'])} to {where}"

@@ -30,6 +30,8 @@ def resolved(options: Mapping[str, Any]) -> dict[str, Any]:
         paths = [each and posixpath.normpath(posixpath.join(top, each)) for each in given]
         found["outputs"] = output_paths.parse("--output", paths)
     if defaults := options.get("project_outputs"):
+        # Not every command in a project is one that writes its outputs.
+        found["are_outputs_optional"] = not given
         found["outputs"] = tuple(dict.fromkeys((*defaults, *found.get("outputs", ()))))
     return found
 

@@ -26,12 +26,21 @@ def of_options(options: Mapping[str, Any], plain: Container[str]) -> tuple[Json,
     sources, files = {}, {}
     for text in options["secret_files"]:
         destination, source = _destination_and_source(text, in_image=options["image"] is not None)
-        sources[destination] = source
+        sources[destination] = _absolute(source)
         files[destination] = base64.b64encode(_read("--secret-file", text, source)).decode()
     values: Json = {"env": env, "files": files}
+    named: Json = {"secret_env": list(env), "secret_files": sources}
     if (path := options["registry_config"]) is not None:
-        values["registry_config"] = _registry_config(path)
-    return {"secret_env": list(env), "secret_files": sources}, values
+        named["registry_config"], values["registry_config"] = (
+            _absolute(path),
+            _registry_config(path),
+        )
+    return named, values
+
+
+def _absolute(source: str) -> str:
+    """Return a path under which a rerun finds the same file, whatever its current directory."""
+    return os.path.abspath(os.path.expanduser(source))  # noqa: PTH100, PTH111
 
 
 def _variable(name: str, plain: Container[str]) -> str:

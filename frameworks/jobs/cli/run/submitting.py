@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import click
 
+from frameworks.jobs.cli.files.sources import secret_sources
 from frameworks.jobs.cli.run import fields, terminals
 from frameworks.jobs.client import JobClient
 from frameworks.jobs.protocol import Json
@@ -139,6 +140,7 @@ def submit(
         project=files.project,
         outputs=job.get("outputs", ()),
         mounted=targets_in(job.get("mounts", ())),
+        secrets=list(secret_sources(job).values()),
     ) as uris:
         if uris:
             job["uris"] = [*job.get("uris", ()), *uris]

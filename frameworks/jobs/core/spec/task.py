@@ -249,9 +249,11 @@ def _plain(job: Mapping[str, Any], network: str) -> ContainerInfo | None:
 def _links(job: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
     mounts = fields.items("mounts", job.get("mounts", []), _MAX_ENTRIES, job_fields.mount)
     for text in mounts:
-        if not links_in([text]) or text.endswith(":ro"):
+        if not links_in([text]):
             reason = "applies only with image, except for a plain link such as /data/sets:data"
             raise InvalidValue("mounts", text, reason)
+        if text.endswith(":ro"):
+            raise InvalidValue("mounts", text, "is a link without an image, so it cannot have :ro")
     links = tuple(links_in(mounts))
     for position, (_, target) in enumerate(links):
         task_path("mounts", target, job)

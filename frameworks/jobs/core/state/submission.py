@@ -163,7 +163,7 @@ class Submission:
     lease_s: float | None = None
     # For a submission that is attached or has left files, the framework of its latest task.
     framework_id: str = ""
-    # The start of the command for listings, and the job's `grid`.
+    # The start of the command and the job's `grid`, for listings and so without credentials.
     command: str = ""
     grid: dict[str, list[str]] | None = None
     # The `commit` that the code came from, and whether it was `changed`.

@@ -3,6 +3,7 @@
 import os
 import shlex
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -65,14 +66,20 @@ def test_options_replace_single_values_and_add_to_lists(job, monkeypatch):
     assert (found["outputs"], found["mounts"]) == (["out", "src/log"], ["/other:data"])
 
 
+def test_subfolder_that_is_a_project_of_its_own_says_that_it_has_no_defaults(job, cli, monkeypatch):
+    job("run true")
+    monkeypatch.chdir(write(Path("src"), {"requirements.txt": ""}))
+    assert "ignoring the defaults" in cli("run", "true").err
+
+
 def test_no_project_ignores_the_defaults(job):
     assert not job("run --no-project true").keys() & {"gpus", "venv", "outputs"}
 
 
 def test_shell_gets_the_resources_and_files_but_not_the_time_limit(job):
     found = job("shell -d")
-    assert (found["gpus"], found["venv"], found["outputs"]) == (1, True, ["out"])
-    assert not found.keys() & {"timeout", "retries", "preemptible"}
+    assert (found["gpus"], found["venv"], found["mounts"]) == (1, True, ["/data/sets:data"])
+    assert not found.keys() & {"outputs", "timeout", "retries", "preemptible"}
 
 
 @pytest.mark.parametrize(
@@ -82,7 +89,10 @@ def test_shell_gets_the_resources_and_files_but_not_the_time_limit(job):
             "[tool.mesos-py]\ngpu = 1",
             "tool.mesos-py.gpu: 1: is not a known field; did you mean 'gpus'",
         ),
-        ("[tool.mesos-py]\ntime-limit = '1h'", "tool.mesos-py.time-limit"),
+        (
+            "[tool.mesos-py]\ntime-limit = '1h'",
+            "tool.mesos-py.time-limit: '1h': cannot be a default",
+        ),
         ("[tool.mesos-py]\ncommand = 'a'", "cannot be a default"),
         ("[tool.mesos-py]\nmem = 'much'", "tool.mesos-py.mem"),
         ("[tool.mesos-py]\nproject = 'src'", "tool.mesos-py.project"),

@@ -51,6 +51,7 @@ def test_parallel_limits_how_many_run_at_once(run, world):
         ("--grid 'v=a b,c' 'echo \"{v}\"'", "a shell would change this value"),
         ("--grid 'v=a;b' --chdir x 'echo {v}'", "a shell would change this value"),
         ("--grid 'v=a;b' -- bash -lc 'echo {v}'", "a shell would change this value"),
+        ("--grid 'v=a;b' -- uv run bash -o pipefail -c 'echo {v}'", "a shell would change"),
         (" ".join(f"--grid {n}=1,2,3" for n in "abcdefghi") + " -- a", "19683 combinations"),
     ],
 )

@@ -106,6 +106,14 @@ def test_record_and_listing_hold_no_credential(world):
     assert world.tasks_of(again)[0].command == command
 
 
+def test_grid_hides_credentials_but_not_the_settings_of_a_program(world):
+    command = "a --pad-token pad --sort-key loss data.key=x {api_key} {url}"
+    grid = {"api_key": ["s3cret"], "url": ["https://u:s3cret@h/x"]}
+    record = world.record(number := world.submit(command, grid=grid))
+    assert record["command"] == command
+    assert "s3cret" not in json.dumps([record, world.get(number)])
+
+
 def test_secrets_are_reused_until_the_job_is_deleted_and_must_then_be_given(world):
     number = world.submit(body={"secrets": {"env": {"KEY": "first"}}}, secret_env=["KEY"])
     world.finish(number)
