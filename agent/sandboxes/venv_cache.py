@@ -1,7 +1,7 @@
 """Limit the size of the users' package caches. `agent.venvs` describes their layout.
 
-A cache is kept or removed as a whole, because only uv knows its structure. While its user has a task
-with an environment, only the downloads can go, since the task has its own links to their files.
+A cache is kept or removed as a whole, because only uv knows its structure. While its user has a
+task with an environment, only the downloads can go, since the task has its own links to them.
 
 Each user can write to their own cache, so this module follows no links and trusts no content.
 """

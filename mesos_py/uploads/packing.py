@@ -193,7 +193,7 @@ def _walk(
     follow: bool = False,
 ) -> Iterator[Entry]:
     try:
-        info = _describe(path, name, os.stat(path, follow_symlinks=follow))  # noqa: PTH116
+        info = _describe(path, name, Path(path).stat(follow_symlinks=follow))
         children = sorted(Path(path).iterdir(), key=str) if info.isdir() else []
     except OSError as error:
         raise _unreadable(path, error) from None

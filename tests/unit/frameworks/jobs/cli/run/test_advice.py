@@ -24,7 +24,7 @@ def test_cp_is_suggested_only_if_it_can_fetch_more(run, monkeypatch, capfdbinary
     monkeypatch.setattr(Copier, "copy_outputs", lambda self, *_, **__: self.warn("out", reason))
     work = run("--output out run_s=1")
     assert work.finish() == 0
-    assert copy_back("127.0.0.1:1", work.submitted, work.tracker, quiet=False) == 5
+    assert copy_back("127.0.0.1:1", work.submitted, work.tracker, {"quiet": False}) == 5
     assert (b"mesos-py cp" in capfdbinary.readouterr().err) == helps
 
 
@@ -32,7 +32,7 @@ def test_outputs_of_a_failed_run_replace_no_local_file(run, monkeypatch, capfdbi
     monkeypatch.setattr(Copier, "copy_outputs", copy := Mock())
     work = run("--output out 'run_s=1 code=1'")
     assert work.finish() == 1
-    assert copy_back("127.0.0.1:1", work.submitted, work.tracker, quiet=True) == 5
+    assert copy_back("127.0.0.1:1", work.submitted, work.tracker, {"quiet": True}) == 5
     assert f"mesos-py cp {work.number} ".encode() in capfdbinary.readouterr().err
     copy.assert_not_called()
 
