@@ -38,9 +38,10 @@ def add_uv(environment: Path, program: str, settings: Mapping[str, str]) -> None
     path.write_text(_UV.format(defaults=defaults, program=shlex.quote(program)))
     path.chmod(0o755)
     # Without this, `pip install` would find the host's pip, and change another Python.
-    if not (pip := environment / "bin/pip").exists():
-        pip.write_text(f'#!/bin/sh\nexec {shlex.quote(str(path))} pip "$@"\n')
-        pip.chmod(0o755)
+    for pip in (environment / "bin/pip", environment / "bin/pip3"):
+        if not pip.exists():
+            pip.write_text(f'#!/bin/sh\nexec {shlex.quote(str(path))} pip "$@"\n')
+            pip.chmod(0o755)
 
 
 def add_kernel(environment: Path) -> None:

@@ -59,10 +59,15 @@ def script_of(command: str | Sequence[str]) -> str:
     """Return the part of a command that a shell interprets, or ""."""
     if isinstance(command, str):
         return command
-    # The shell may follow a launcher such as `env`, and may have other options before -c.
-    words = iter(split_chdir(command)[1])
-    has_script = any(map(_SHELL.fullmatch, words)) and any(map(_SCRIPT_OPTION.fullmatch, words))
-    return next(words, "") if has_script else ""
+    # The shell may follow a launcher such as `env`. With -c, its first operand is the script.
+    words, has_script = iter(split_chdir(command)[1]), False
+    for word in words if any(map(_SHELL.fullmatch, words)) else ():
+        if not word.startswith(("-", "+")):
+            return word if has_script else ""
+        has_script |= bool(_SCRIPT_OPTION.fullmatch(word))
+        if word.lower().endswith("o"):
+            next(words, None)  # As in `-o pipefail`.
+    return ""
 
 
 def as_shell_text(words: Sequence[str]) -> str:

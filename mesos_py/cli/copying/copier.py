@@ -48,7 +48,7 @@ class Copier:
 
     Attributes:
         code: The exit code so far.
-        are_outputs_optional: Whether a copy is complete without an output that was never written.
+        optional_outputs: The outputs without which a copy is complete, if they were never written.
         unwritten: The latest report of such an output.
     """
 
@@ -58,7 +58,7 @@ class Copier:
         self._reasons: Counter[str] = Counter()
         self._backups = 0
         self.code = Exit.OK
-        self.are_outputs_optional, self.unwritten = False, ""
+        self.optional_outputs, self.unwritten = set[str](), ""
 
     @property
     def has_all_written(self) -> bool:
@@ -76,7 +76,7 @@ class Copier:
 
     def warn(self, path: str, reason: str) -> None:
         """Report that the copy at a local path is incomplete."""
-        if self.are_outputs_optional and reason.startswith(NOT_WRITTEN):
+        if self.optional_outputs.issuperset(reason.removeprefix(f"{NOT_WRITTEN}: ").split(", ")):
             self.unwritten = reason
             return
         self.code = Exit.INCOMPLETE

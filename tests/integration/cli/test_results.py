@@ -79,7 +79,7 @@ def test_outputs_follow_a_run_to_another_agent_and_on_to_another_run(hosts, is_d
     assert "left 1 file (2 bytes): score; fetch with `mesos-py cp 2 DEST`" in ended.err
     hosts.cli("cp", "2", "evaluation")
     copied = {each.name for each in (hosts.files / "evaluation").glob("[!.]*")}
-    assert copied == {"score", "stdout", "stderr"}
+    assert copied == {"score", "stdout", "stderr", "mesos-py-record.json"}
 
 
 def test_run_waits_for_its_outputs_and_starts_without_them_once_their_agent_is_gone(hosts):

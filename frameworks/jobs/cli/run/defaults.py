@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -19,6 +20,11 @@ from mesos_py.errors import InvalidValue
 
 _FILE: Final = "pyproject.toml"
 _TABLE: Final = "mesos-py"
+# Only a file that may have the table is parsed. Other projects' runs then start sooner, and do not
+# depend on a valid file.
+_TABLE_START: Final = re.compile(
+    rb"""(?i)\[(?:[\w ]{0,40}\.\s*["']?)?\s*mesos|mesos.?py["']?\s*(?:=\s*\{|\.[\w.]{1,80}\s*=)"""
+)
 # The job fields that can be defaults, each with the parameter of the option that sets it.
 _PARAMETERS: Final = {
     **{key: key for key in ("project", "image", "outputs", "env", "secret_env", "role")},
@@ -80,11 +86,8 @@ def _find() -> tuple[Path, Json] | None:
         content = b""
         with contextlib.suppress(InvalidValue):
             content = textfiles.read_bytes(_FILE, path) if os.path.isfile(path) else b""  # noqa: PTH113
-        # A broken file must not stop the runs of a project that has no defaults.
-        if (
-            b"mesos" in content.lower().replace(b"\0", b"")
-            and (table := _table_in(path, content)) is not None
-        ):
+        may_have_table = _TABLE_START.search(content.replace(b"\0", b""))  # Also in UTF-16.
+        if may_have_table and (table := _table_in(path, content)) is not None:
             from mesos_py.uploads.projects import find_root
 
             if (root := find_root(folders[0])) in path.parent.parents:

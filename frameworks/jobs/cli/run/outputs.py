@@ -47,7 +47,7 @@ def _copy(
     options: Options,
 ) -> tuple[Exit, str]:
     copier = Copier(client, PROGRAM, quiet=options["quiet"])
-    copier.are_outputs_optional = options.get("are_outputs_optional", False)
+    copier.optional_outputs = options.get("optional_outputs", set())
     job, source = submitted.fields, Source("", OUTPUTS, "")
     is_sweep = job["instances"] > 1
     dest = Path(
@@ -69,5 +69,5 @@ def _copy(
         advice = "" if copier.has_all_written else advice
         return copier.code, f"the outputs in {where} are incomplete{advice}"
     if copier.unwritten:
-        return Exit.OK, f"{copier.unwritten}; any other outputs are in {where}"
+        return Exit.OK, f"copied what was written to {where}; {copier.unwritten}"
     return Exit.OK, f"copied {', '.join(job['outputs'])} to {where}"

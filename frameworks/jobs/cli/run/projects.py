@@ -31,7 +31,7 @@ def resolved(options: Mapping[str, Any]) -> dict[str, Any]:
         found["outputs"] = output_paths.parse("--output", paths)
     if defaults := options.get("project_outputs"):
         # Not every command in a project is one that writes its outputs.
-        found["are_outputs_optional"] = not given
+        found["optional_outputs"] = set(defaults).difference(found.get("outputs", ()))
         found["outputs"] = tuple(dict.fromkeys((*defaults, *found.get("outputs", ()))))
     return found
 

@@ -10,7 +10,7 @@ from typing import Any
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.submission import RUN, Submission
 from mesos_py.model import entry_scripts
-from mesos_py.security.masking import masked
+from mesos_py.security.masking import HIDDEN, masked, masked_variable
 
 
 @dataclass(slots=True)
@@ -43,3 +43,13 @@ def command_text(document: Mapping[str, Any]) -> str:
     # The command of a shell is a start-up script that nobody has typed.
     command = "" if document.get("terminal") else document.get("command", "")
     return masked(command if isinstance(command, str) else entry_scripts.as_shell_text(command))
+
+
+def shown_grid(document: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return a job's grid without credentials, such as the values that follow `--api-key`."""
+    variables = (masked_variable(name, text) for name, text in document.get("env", {}).items())
+    shown = " ".join([command_text(document), *variables])
+    return {
+        name: [masked_variable(name, e) if f"{{{name}}}" in shown else HIDDEN for e in values]
+        for name, values in document["grid"].items()
+    }

@@ -35,7 +35,6 @@ from mesos_py.model.streams import TERMINAL_LIMIT_S
 from mesos_py.model.time_limits import decode_limits
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
-from mesos_py.security.masking import masked_variable
 
 DELETE_AFTER: Final = "7d"
 MAX_NAME: Final = 1024
@@ -228,7 +227,7 @@ def _record(
             "name_limit_from", body.get("name_limit_from", 0), 0, queries.MAX_NUMBER
         ),
         command=shortened(command, _MAX_LISTED_COMMAND),
-        grid={k: [masked_variable(k, v) for v in each] for k, each in task.grid.items()} or None,
+        grid=recipes.shown_grid(version.document) if task.grid else None,
         git=_git(body["git"]) if "git" in body else None,
     )
 

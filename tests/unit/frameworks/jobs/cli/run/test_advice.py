@@ -28,6 +28,15 @@ def test_cp_is_suggested_only_if_it_can_fetch_more(run, monkeypatch, capfdbinary
     assert (b"mesos-py cp" in capfdbinary.readouterr().err) == helps
 
 
+@pytest.mark.parametrize(("unwritten", "code"), [("out", 0), ("out, log", 5), ("log", 5)])
+def test_only_a_projects_default_output_may_be_missing(run, monkeypatch, unwritten, code):
+    reason = f"{NOT_WRITTEN}: {unwritten}"
+    monkeypatch.setattr(Copier, "copy_outputs", lambda self, *_: self.warn(".", reason))
+    (work := run("--output out --output log run_s=1")).finish()
+    options = {"quiet": True, "optional_outputs": {"out"}}
+    assert copy_back("127.0.0.1:1", work.submitted, work.tracker, options) == code
+
+
 def test_outputs_of_a_failed_run_replace_no_local_file(run, monkeypatch, capfdbinary):
     monkeypatch.setattr(Copier, "copy_outputs", copy := Mock())
     work = run("--output out 'run_s=1 code=1'")

@@ -56,6 +56,18 @@ def test_defaults_apply_and_turn_on_the_project(job):
     assert found["env"]["VERSION"] == "1.10"
 
 
+@pytest.mark.parametrize(
+    "table",
+    [
+        '[ tool . "mesos-py" ]\ncpus = 3',
+        "[tool]\nmesos-py = { cpus = 3 }",
+        "tool.mesos-py.cpus = 3",
+    ],
+)
+def test_defaults_can_be_written_in_any_form_of_toml(job, table):
+    assert job("run true", table)["cpus"] == 3
+
+
 def test_options_replace_single_values_and_add_to_lists(job, monkeypatch):
     job("run true")
     monkeypatch.chdir("src")

@@ -30,6 +30,10 @@ def test_values_stay_text_in_arguments_and_variables(run, world, cli):
     assert "echo '--v={v}'" in cli("job", "submissions").out
 
 
+def test_value_with_spaces_can_be_the_argument_of_a_shell_script(task):
+    assert task("--grid 'v=a b' -- bash run.sh -c {v}").command.arguments[-1] == "a b"
+
+
 def test_parallel_limits_how_many_run_at_once(run, world):
     run("--grid n=1,2,3,4,5 --parallel 2 'work {n}'")
     world.run_for(10)
@@ -51,6 +55,7 @@ def test_parallel_limits_how_many_run_at_once(run, world):
         ("--grid 'v=a b,c' 'echo \"{v}\"'", "a shell would change this value"),
         ("--grid 'v=a;b' --chdir x 'echo {v}'", "a shell would change this value"),
         ("--grid 'v=a;b' -- bash -lc 'echo {v}'", "a shell would change this value"),
+        ("--grid 'v=a;b' -- bash -c -e -- 'echo {v}'", "a shell would change this value"),
         ("--grid 'v=a;b' -- uv run bash -o pipefail -c 'echo {v}'", "a shell would change"),
         (" ".join(f"--grid {n}=1,2,3" for n in "abcdefghi") + " -- a", "19683 combinations"),
     ],

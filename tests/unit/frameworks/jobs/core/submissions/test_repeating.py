@@ -107,10 +107,10 @@ def test_record_and_listing_hold_no_credential(world):
 
 
 def test_grid_hides_credentials_but_not_the_settings_of_a_program(world):
-    command = "a --pad-token pad --sort-key loss data.key=x {api_key} {url}"
-    grid = {"api_key": ["s3cret"], "url": ["https://u:s3cret@h/x"]}
+    command = "a --pad-token pad --sort-key loss data.key=x {api_key} {url} --token {t}"
+    grid = {"api_key": ["s3cret"], "url": ["https://u:s3cret@h/x"], "t": ["s3cret"]}
     record = world.record(number := world.submit(command, grid=grid))
-    assert record["command"] == command
+    assert record["command"] == command.replace("{t}", "***")
     assert "s3cret" not in json.dumps([record, world.get(number)])
 
 
