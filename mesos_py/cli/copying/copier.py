@@ -76,7 +76,7 @@ class Copier:
 
     def warn(self, path: str, reason: str) -> None:
         """Report that the copy at a local path is incomplete."""
-        if self.optional_outputs.issuperset(reason.removeprefix(f"{NOT_WRITTEN}: ").split(", ")):
+        if reason.removeprefix(f"{NOT_WRITTEN}: ") in self.optional_outputs:
             self.unwritten = reason
             return
         self.code = Exit.INCOMPLETE

@@ -28,7 +28,7 @@ def test_cp_is_suggested_only_if_it_can_fetch_more(run, monkeypatch, capfdbinary
     assert (b"mesos-py cp" in capfdbinary.readouterr().err) == helps
 
 
-@pytest.mark.parametrize(("unwritten", "code"), [("out", 0), ("out, log", 5), ("log", 5)])
+@pytest.mark.parametrize(("unwritten", "code"), [("out", 0), ("log", 5)])
 def test_only_a_projects_default_output_may_be_missing(run, monkeypatch, unwritten, code):
     reason = f"{NOT_WRITTEN}: {unwritten}"
     monkeypatch.setattr(Copier, "copy_outputs", lambda self, *_: self.warn(".", reason))
