@@ -96,10 +96,10 @@ def test_owner_can_extend_hold_release_cancel_and_rerun_a_job(sign_in, lab):
     until(lambda: records()[2].cause == "limit")
     act("Cancel")
     until(lambda: [each.state for each in records()] == ["failed", "cancelled", "cancelled"])
-    act("Rerun")
+    act("Requeue")
     until(lambda: records()[1].state == "running")
-    tab.press("Rerun failed")
-    tab.confirm("Rerun indices")
+    tab.press("Requeue failed")
+    tab.confirm("Requeue indices")
     assert [each.state for each in records()] == ["pending", "running", "pending"]
     lab.jobs["ann"].cancel(number)
 

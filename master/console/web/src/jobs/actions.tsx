@@ -129,9 +129,9 @@ function SubmissionActions({ job }: { job: Status }) {
         <JobAction
           job={job}
           action="requeue"
-          label="Rerun failed"
-          verb="Rerun indices"
-          title={`Rerun the failed indices of ${job.name}?`}
+          label="Requeue failed"
+          verb="Requeue indices"
+          title={`Requeue the failed indices of ${job.name}?`}
           done="The indices are queued again."
           body={() => ({ failed: true })}
         >
@@ -139,7 +139,7 @@ function SubmissionActions({ job }: { job: Status }) {
         </JobAction>
       )}
       {hasEnded && (
-        <JobAction job={job} action="requeue" label="Rerun" done="The job is queued again.">
+        <JobAction job={job} action="requeue" label="Requeue" done="The job is queued again.">
           <p>The whole job is queued again under the same number, and its results are replaced.</p>
         </JobAction>
       )}
