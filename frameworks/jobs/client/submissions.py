@@ -17,6 +17,7 @@ from frameworks.jobs.client.decoding import build
 from frameworks.jobs.client.definitions import DefinitionCalls, JobSource, request_of
 from frameworks.jobs.client.submission_types import Dependency, Listing, Receipt, Record, Submission
 from frameworks.jobs.protocol import FieldWarning, Json
+from mesos_py.base.users import default_user
 from mesos_py.config import fields
 from mesos_py.errors import (
     Conflict,
@@ -147,7 +148,7 @@ class SubmissionCalls(DefinitionCalls):
         record = self.record(number, 0)
         expired = f"the secrets of submission {number} are no longer stored"
         # Without logins, anyone can submit a job that names your files as its secrets.
-        if record["user"] != self._default_user():
+        if record["user"] not in (self._default_user(), default_user()):
             raise Conflict(f"{expired}, and it ran as {record['user']!r}; submit it again")
         # A relative path belongs to a job file, whose place is unknown.
         if not all(each.startswith(("/", "~")) for each in secret_sources(record).values()):

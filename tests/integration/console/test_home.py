@@ -68,7 +68,7 @@ def test_home_shows_each_gpu_the_queue_and_the_users_own_work(sign_in, violation
     tab.open("agents").shows("gpu1 67%", "2 of 3 · use 44%")
 
 
-def test_owner_can_extend_hold_release_cancel_and_rerun_a_job(sign_in, lab):
+def test_owner_can_extend_hold_release_cancel_and_requeue_a_job(sign_in, lab):
     command = "[ $MESOS_PY_INSTANCE != 0 ] && exec sleep 600"
     fields = {"instances": 3, "parallel": 1, "timeout": "1h", "mem": 128}
     number = lab.submit("ann", "running", command=command, **fields)
@@ -101,6 +101,17 @@ def test_owner_can_extend_hold_release_cancel_and_rerun_a_job(sign_in, lab):
     tab.press("Requeue failed")
     tab.confirm("Requeue indices")
     assert [each.state for each in records()] == ["pending", "running", "pending"]
+    lab.jobs["ann"].cancel(number)
+
+
+def test_page_of_a_grid_shows_its_command_and_each_indexs_parameters_as_text(sign_in, lab):
+    job = {"command": ["echo", "{lr}"], "grid": {"lr": ["0.10", "<b>x</b>"]}, "mem": 128}
+    number = (
+        lab.jobs["ann"].submit(job | {"user": lab.jobs["ann"].submission(1).user}, hold=True).number
+    )
+    tab = sign_in("ann", job_route(lab, number))
+    tab.shows("echo '{lr}'")
+    expect(card(tab, "Grid")).to_contain_text(re.compile("lr=0.10held.*lr=<b>x</b>held"))
     lab.jobs["ann"].cancel(number)
 
 

@@ -3,8 +3,10 @@
 import pytest
 
 from mesos_py import command_info
+from mesos_py.base.users import default_user
 from mesos_py.builders.secrets import secret_volume
 from mesos_py.errors import InvalidValue
+from tests.kit.projects import write
 
 
 @pytest.mark.parametrize(
@@ -52,3 +54,32 @@ def test_secret_errors_give_a_reason_without_revealing_the_value(build, reason):
     with pytest.raises(InvalidValue, match=reason) as caught:
         build()
     assert "hunter2" not in repr(caught.value)
+
+
+def end_and_delete(world, number):
+    world.finish(number)
+    world.delete(job := world.get(number)["job"])
+    world.until(lambda: job not in world.shell.core.state.jobs)
+
+
+def test_rerun_reads_expired_secrets_from_the_same_places(run, cli, world, monkeypatch, tmp_path):
+    monkeypatch.setenv("LOGNAME", "ann")
+    monkeypatch.setenv("TOKEN", "old")
+    write(tmp_path, {"key": "own", "elsewhere/key": "unrelated"})
+    run("--secret-env TOKEN --secret-file k=key run_s=1")
+    end_and_delete(world, 1)
+    monkeypatch.chdir("elsewhere")
+    monkeypatch.setenv("TOKEN", "new")
+    assert cli("job", "rerun", "1").out == "2\n"
+    world.finish(2)
+    [task] = world.tasks_of(2)
+    assert task.env["TOKEN"] == "new"
+    assert task.info.container.volumes[0].source.secret.value.data == b"own"
+
+
+@pytest.mark.parametrize(("user", "source"), [({"user": "other"}, "/key"), ({}, "key")])
+def test_rerun_reads_no_file_for_another_user_or_by_a_relative_path(cli, world, user, source):
+    body = {"secrets": {"files": {"k": "eA=="}}, "defaults": {"user": default_user()}}
+    end_and_delete(world, world.submit(body=body, secret_files={"k": source}, **user))
+    assert "are no longer stored" in cli("job", "rerun", "1").err
+    assert world.listed() == [1]
