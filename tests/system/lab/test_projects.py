@@ -36,7 +36,7 @@ def test_project_runs_in_its_users_environment_from_run_shell_and_job(lab):
     command = "(launch; cat ../data/rows) > a.txt; touch b; stat -c %h ../.venv/lib/*/*/dep.py"
     ended = cli(ann, "run", *options, command, folder="study/src")
     assert ended.code == 0, ended
-    assert int(ended.out) > 1, "the package is no hard link to the cache"
+    assert int(ended.out) > 1, "the package is not linked to the cache"
     assert cli(ann, "run", *options, "echo half > a.txt; exit 3", folder="study/src").code == 3
     assert (root / "src/a.txt").read_text() == "ann 1\nrows\n"
     assert not (root / "src/b").exists()
