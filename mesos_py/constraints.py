@@ -17,7 +17,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.model.image_runtimes import Runtime, lacks_runtime, required_runtime
 from mesos_py.resources import Resources
 from mesos_py.resources.default_size import Bound, agent_bounds
-from mesos_py.resources.gpus import MODEL_ATTRIBUTE, has_model
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE, has_model, includes_model
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
 
@@ -36,6 +36,7 @@ _LACKS: Final = {each: f"lacks-image-runtime:{each}" for each in Runtime}
 
 # The prefix of the synthetic attributes that an agent has if its GPUs are of the named model.
 _GPU_MODEL: Final = "gpu-model:"
+_SOME_GPU_MODEL: Final = "some-gpu-model:"
 _PSEUDO: Final = {
     pb.AttributeConstraint.Selector.HOSTNAME: HOSTNAME,
     pb.AttributeConstraint.Selector.REGION: REGION,
@@ -108,6 +109,9 @@ class Term:
     def _value(self, host: Host) -> str | None:
         if self.attribute is not None and self.attribute.startswith(_GPU_MODEL):
             return "" if host.has_gpu_model(self.attribute.removeprefix(_GPU_MODEL)) else None
+        if self.attribute is not None and self.attribute.startswith(_SOME_GPU_MODEL):
+            own, model = host.value_of(MODEL_ATTRIBUTE) or "", self.attribute.partition(":")[2]
+            return "" if includes_model(own, model) else None
         if self.attribute is not None:
             return host.texts.get(self.attribute)
         if self.pseudo == HOSTNAME:
@@ -121,8 +125,9 @@ class Term:
         for runtime, name in _LACKS.items():
             if (self.attribute, self.predicate) == (name, "not_exists"):
                 return runtime.description
-        if self.attribute and self.attribute.startswith(_GPU_MODEL) and self.predicate == "exists":
-            return f"{self.attribute.removeprefix(_GPU_MODEL)} GPUs"
+        name = self.attribute or ""
+        if name.startswith((_GPU_MODEL, _SOME_GPU_MODEL)) and self.predicate == "exists":
+            return f"{name.partition(':')[2]} GPUs"
         subject = self.attribute if self.attribute is not None else self.pseudo
         operator = self.predicate.removeprefix("text_").replace("_", " ")
         return f"{subject} {operator} {self.operand}".rstrip()
@@ -221,11 +226,12 @@ def hosts_only(hostnames: list[str]) -> pb.OfferConstraints.RoleConstraints:
 
 
 def can_run(
-    container: types_pb2.ContainerInfo | None, gpu_model: str = ""
+    container: types_pb2.ContainerInfo | None, gpu_model: str = "", *, mixed: bool = False
 ) -> pb.OfferConstraints.RoleConstraints | None:
     """Build offer constraints that select the agents for a container's image and a GPU model.
 
-    Returns None if there is neither an image nor a model.
+    With `mixed`, agents that also have other models are selected too. The scheduler must then read
+    `Offer.gpu_models` and label its tasks. Returns None if there is neither an image nor a model.
     """
     group = pb.OfferConstraints.RoleConstraints.Group()
     if (runtime := required_runtime(container)) is not None:
@@ -234,7 +240,7 @@ def can_run(
         term.predicate.not_exists.SetInParent()
     if gpu_model:
         term = group.attribute_constraints.add()
-        term.selector.attribute_name = _GPU_MODEL + gpu_model
+        term.selector.attribute_name = (_SOME_GPU_MODEL if mixed else _GPU_MODEL) + gpu_model
         term.predicate.exists.SetInParent()
     return pb.OfferConstraints.RoleConstraints(groups=[group]) if runtime or gpu_model else None
 

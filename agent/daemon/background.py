@@ -61,7 +61,13 @@ def monitor_health(
         parts.link.report_health(health.problems)
         parts.core.on_health(health.reason)
 
+    scanned = base.devices.monitor.driver
+
     def on_readings(readings: Sequence[Reading]) -> None:
+        nonlocal scanned
+        if scanned != base.devices.monitor.driver:
+            scanned = base.devices.monitor.driver
+            parts.shell.refresh_devices()
         parts.shell.on_gpu_readings(readings)
         base.devices.store_xids(parts.core.state.devices, parts.core.state.settings.boot_id)
 
@@ -73,7 +79,6 @@ def monitor_health(
     parts.shell.scan_devices, parts.shell.hold_device = base.devices.scan, base.devices.hold
     watch = base.devices.watch(flags.health_interval_s, parts.shell.refresh_devices)
     tasks.run_essential("device monitor", watch)
-    tasks.run(base.devices.create_nodes(flags.health_interval_s))
     tasks.run_essential("GPU monitor", base.devices.monitor.run(on_readings))
     tests = suspects.serve(parts.shell.suspects, flags.health_timeout_s, parts.shell.on_gpu_tested)
     tasks.run_essential("GPU tests", tests)

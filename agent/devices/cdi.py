@@ -32,6 +32,8 @@ class Entry:
     shared: Edits
     # Why the agent cannot apply the entry, or "".
     problem: str = ""
+    # Why only tasks without an image can use the device, or "".
+    image_problem: str = ""
 
 
 def kind_of(document: object) -> str:

@@ -1,4 +1,4 @@
-"""Read the CDI directories, and check the devices that they describe against the host."""
+"""Find the devices that the CDI files and NVIDIA's driver list, and check them against the host."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from agent.core.state.device_edits import DeviceNumber, Edits, Mount, Node
 from agent.core.state.device_pool import NVIDIA, UNLISTED, Device, Inventory
-from agent.devices import cdi, documents
+from agent.devices import cdi, documents, driver
 from mesos_py.errors import InvalidValue
 
 MAX_FILES: Final = 256
@@ -27,6 +27,7 @@ _SUFFIXES: Final = (".json", ".yaml", ".yml")
 # as nvidia-persistenced.
 _RUNTIME_DIRECTORIES: Final = ("/run/", "/var/run/", "/tmp/")
 _LIBRARY: Final = re.compile(r"(.+\.so)\.\d+\.[\d.]+")
+_TO_EXCLUDE: Final = "to leave a GPU out, use --exclude-gpus"
 
 
 class _File(NamedTuple):
@@ -41,20 +42,16 @@ class Discovery:
 
     Attributes:
         errors: Why the last scan skipped files or entries.
-        skipped_mounts: The optional files that the last scan did not find.
+        notes: What else an operator should know about the last scan.
     """
 
-    def __init__(
-        self, kinds: Mapping[str, str], directories: Sequence[str], *, mounts: bool = True
-    ) -> None:
+    def __init__(self, kinds: Mapping[str, str], directories: Sequence[str]) -> None:
         """Set up the discovery of devices from the CDI files in `directories`.
 
-        `kinds` maps each resource to its CDI kind, such as "gpus" to "nvidia.com/gpu". If `mounts`
-        is false, a device is usable even if the files that it would mount are missing.
+        `kinds` maps each resource to its CDI kind, such as "gpus" to "nvidia.com/gpu".
         """
-        self._mounts = mounts
         self.errors: list[str] = []
-        self.skipped_mounts: set[str] = set()
+        self.notes: set[str] = set()
         self._kinds = kinds
         self._directories = directories
         self._files: dict[Path, _File] = {}
@@ -63,12 +60,13 @@ class Discovery:
         self._devices: dict[str, Device] = {}
         self._numbers: dict[str, DeviceNumber] = {}
 
-    def scan(self) -> Inventory:
+    def scan(self, gpus: Sequence[driver.Gpu] = ()) -> Inventory:
         """Rescan, and return every device seen so far, in order of discovery.
 
-        A device that is missing or unusable has its `problem` set.
+        `gpus` are those that NVIDIA's driver lists, and take precedence over the CDI files. A
+        device that is missing or unusable has its `problem` set.
         """
-        self.errors, self.skipped_mounts = [], set()
+        self.errors, self.notes = [], set()
         listings = [self._list(Path(each).resolve()) for each in self._directories]
         self._files = {path: self._read(path) for paths in listings for path in paths}
         self.errors += [f"{path}: {file.error}" for path, file in self._files.items() if file.error]
@@ -76,13 +74,19 @@ class Discovery:
         _check_mount.cache_clear()
         for resource, kind in self._kinds.items():
             entries: dict[str, cdi.Entry] = {}
-            for paths in listings:
+            for paths in self._newest(listings) if kind == NVIDIA else listings:
                 entries |= self._entries(kind, paths)
-            for entry in entries.values():
+            groups = cdi.distinct(entries.values(), os.path.realpath)
+            if kind == NVIDIA and gpus:
+                groups = list(driver.describe(gpus, groups))
+                if entries:
+                    self._note_differences(groups)
+            listed = [*entries.values(), *(each[0] for each in groups)]
+            for entry in listed:
                 self._remember_numbers(entry)
             if resource == "gpus" or kind == NVIDIA:
-                self._remember_unlisted(list(entries.values()))
-            for group in cdi.distinct(entries.values(), os.path.realpath):
+                self._remember_unlisted(listed)
+            for group in groups:
                 # Prefer the name from earlier scans, because a container may hold the device under
                 # that name.
                 group.sort(key=lambda each: f"{kind}={each.name}" not in self._devices)
@@ -91,6 +95,23 @@ class Discovery:
         why = "; ".join([UNLISTED, *self.errors[:1]])
         self._devices = {n: replace(each, problem=why) for n, each in self._devices.items()} | found
         return Inventory(tuple(self._devices.values()), frozenset(self._numbers.values()))
+
+    def _newest(self, listings: Sequence[Sequence[Path]]) -> list[list[Path]]:
+        """Return the files of the last directory that describes NVIDIA's GPUs.
+
+        Each directory has a snapshot of the whole host, so a mixture would be wrong.
+        """
+        own = ([each for each in paths if self._files[each].kind == NVIDIA] for paths in listings)
+        found = list(filter(None, own))
+        for paths in found[:-1]:
+            self.notes.add(f"{paths[0]} is ignored in favour of {found[-1][0]}; {_TO_EXCLUDE}")
+        return found[-1:]
+
+    def _note_differences(self, groups: Sequence[Sequence[cdi.Entry]]) -> None:
+        for first, *_ in groups:
+            if first.own.spec_dirs == driver.NO_FILE and not first.problem:
+                text = "is offered as the driver lists it, although the CDI file differs"
+                self.notes.add(f"{first.name} {text}; {_TO_EXCLUDE}")
 
     def _list(self, directory: Path) -> list[Path]:
         try:
@@ -160,22 +181,44 @@ class Discovery:
         first, ids = group[0], tuple(each.name for each in group)
         device = Device(resource, f"{kind}={first.name}", ids, first.problem)
         try:
-            return replace(device, shared=self._check(first.shared), own=self._check(first.own))
+            own = _without_absent_graphics(first.own) if kind == NVIDIA else first.own
+            shared, own = _check_nodes(first.shared), _check_nodes(own)
         except OSError as error:
-            return replace(device, problem=f"{error.filename}: {error.strerror}")
+            return replace(device, problem=first.problem or f"{error.filename}: {error.strerror}")
+        try:
+            shared, own = self._check_mounts(shared), self._check_mounts(own)
+        except OSError as error:
+            lack = f"its CDI file is out of date: {error.filename}: {error.strerror}"
+            shared, own = replace(shared, mounts=()), replace(own, mounts=())
+            return replace(device, shared=shared, own=own, image_problem=lack)
+        return replace(device, shared=shared, own=own, image_problem=first.image_problem)
 
-    def _check(self, edits: Edits) -> Edits:
-        """Fill in CDI edits from the host's files. Raises OSError if a required file is missing."""
-        nodes, mounts = tuple(map(_check_node, edits.nodes)), []
-        for mount in edits.mounts if self._mounts else ():
+    def _check_mounts(self, edits: Edits) -> Edits:
+        """Fill in the mounts from the host. Raises OSError if a required file is missing."""
+        mounts = []
+        for mount in edits.mounts:
             try:
                 mounts.append(_check_mount(mount))
             except FileNotFoundError:
                 if not mount.container_path.startswith(_RUNTIME_DIRECTORIES):
                     raise
-                self.skipped_mounts.add(mount.host_path)
-        groups = tuple(dict.fromkeys((*edits.groups, *filter(None, map(_render_gid, nodes)))))
-        return replace(edits, nodes=nodes, mounts=tuple(mounts), groups=groups)
+                self.notes.add(f"{mount.host_path}: missing, so not mounted")
+        return replace(edits, mounts=tuple(mounts))
+
+
+def _without_absent_graphics(edits: Edits) -> Edits:
+    kept = [n for n in edits.nodes if not driver.is_for_graphics(n) or Path(n.host_path).exists()]
+    if len(kept) == len(edits.nodes):
+        return edits
+    # The hooks of a GPU's own entry only create links to its graphics nodes.
+    return replace(edits, nodes=tuple(kept), hooks=(), spec_dirs=driver.NO_FILE)
+
+
+def _check_nodes(edits: Edits) -> Edits:
+    """Fill in the device nodes from the host. Raises OSError if one is missing."""
+    nodes = tuple(map(_check_node, edits.nodes))
+    groups = tuple(dict.fromkeys((*edits.groups, *filter(None, map(_render_gid, nodes)))))
+    return replace(edits, nodes=nodes, groups=groups)
 
 
 def _render_gid(node: Node) -> int:

@@ -20,6 +20,11 @@ def _check_interval(seconds: float) -> None:
         raise ValueError("must be 0 or from 100ms to 1m")
 
 
+def _check_exclusions(items: Sequence[str]) -> None:
+    if any(each.isdecimal() and len(each) < 3 for each in items):
+        raise ValueError("an index can change at a reboot; give a UUID from `nvidia-smi -L`")
+
+
 @dataclass(frozen=True, kw_only=True)
 class DeviceFlags:
     """Device flags, inherited by `AgentFlags`."""
@@ -32,6 +37,14 @@ class DeviceFlags:
         "gpus=nvidia.com/gpu. Without a kind, the units in --resources are numbered from 0, which "
         "is the default for gpus",
     )
+    exclude_gpus: tuple[str, ...] = flag(
+        (),
+        kind=flags.text_list,
+        check=_check_exclusions,
+        group="Resources",
+        help="Comma-separated UUIDs or models of NVIDIA GPUs that no task gets, such as a display "
+        "adapter",
+    )
     cdi_spec_dirs: tuple[str, ...] = flag(
         ("/etc/cdi", "/var/run/cdi"),
         kind=flags.text_list,
@@ -43,7 +56,8 @@ class DeviceFlags:
         kind=flags.duration_s,
         check=_check_interval,
         group="Resources",
-        help="Interval between readings of the use and health of NVIDIA GPUs; 0 turns them off",
+        help="Interval between readings of NVIDIA's driver. 0 turns them off, and leaves only the "
+        "CDI files to describe the GPUs",
     )
 
 

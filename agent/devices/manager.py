@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import shutil
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from agent.core.recovery import Record, agent_record
 from agent.core.resources import gpu_readings
@@ -17,18 +20,29 @@ from agent.core.state.device_pool import (
     DevicePool,
     DeviceSettings,
     Inventory,
+    id_of,
+    is_uuid,
 )
 from agent.core.state.journal import Kind
-from agent.devices import memo, migrate, nvidia
+from agent.devices import driver, memo, migrate, nvidia
 from agent.devices.discovery import Discovery
 from agent.devices.flags import DeviceFlags, parse_kinds
 from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.resources import Resources
-from mesos_py.resources.gpus import UNKNOWN_SLICES, model_name, slice_resource
+from mesos_py.resources.gpus import (
+    UNKNOWN_SLICES,
+    device_model,
+    has_model,
+    model_name,
+    slice_resource,
+)
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.devices")
+
+# The CDI file that the agent generates, below its work directory, if the host has no current one.
+_OWN_CDI: Final = "generated-cdi/nvidia.yaml"
 
 
 class DeviceManager:
@@ -42,12 +56,19 @@ class DeviceManager:
         self.settings = DeviceSettings(parse_kinds(flags.devices), enforced)
         self._cdi = {name: kind for name, kind in self.settings.kinds.items() if kind}
         self._directories = flags.cdi_spec_dirs if self._cdi else ()
-        self._discovery = Discovery(self._cdi, self._directories, mounts=runs_images)
+        self._discovery = Discovery(self._cdi, self._directories)
+        self._runs_images, self._excluded = runs_images, flags.exclude_gpus
+        self._has_nvidia = NVIDIA in self._cdi.values()
+        if self._excluded and not self._has_nvidia:
+            reason = f"needs --devices gpus={NVIDIA}"
+            raise InvalidValue("exclude-gpus", ",".join(self._excluded), reason)
+        # What the CDI files lacked when the agent last generated one.
+        self._generated_for: set[str] = set()
         self._counts: Counter[str] = Counter()
         self._problems: set[str] = set()
         self._interval_s = flags.gpu_sample_interval_s if self.settings.measured else 0.0
         self._work_dir, self._memo, self._inventory = Path(), memo.Memo(), Inventory()
-        self._splits_slices = False
+        self._splits_slices, self._timeout_s = False, 0.0
         self.monitor = nvidia.GpuMonitor(0.0, 0.0)
 
     async def open(self, work_dir: Path, timeout_s: float) -> None:
@@ -56,6 +77,13 @@ class DeviceManager:
         self._work_dir, self._memo = work_dir, memo.read(work_dir)
         self.monitor = nvidia.GpuMonitor(self._interval_s, timeout_s)
         await self.monitor.update()
+        if self._has_nvidia:
+            own, self._timeout_s = work_dir / _OWN_CDI, timeout_s
+            # The file may be from before a reboot, and would hide the host's newer one.
+            with contextlib.suppress(FileNotFoundError):
+                own.unlink()
+            self._discovery = Discovery(self._cdi, [*self._directories, str(own.parent)])
+            await self._repair(self._find())
 
     def detect(
         self, read_checkpoint: Callable[[], list[Record]], declared_gpus: float = 0
@@ -66,6 +94,8 @@ class DeviceManager:
         """
         records = read_checkpoint() if self._cdi else []
         has_tasks = any(each.kind is Kind.CONTAINER for each in records)
+        if self._has_nvidia:
+            self._remember_models()
         if self._cdi.get("gpus") == NVIDIA:
             self._classify_slices(declared_gpus, has_tasks=has_tasks)
         self._counts = Counter(each.resource for each in self.scan().devices)
@@ -77,13 +107,59 @@ class DeviceManager:
             self._counts |= Counter({name: before.get(name, 0) // MILLI for name in names})
         return dict(self._counts)
 
+    def _remember_models(self) -> None:
+        """Store the present GPUs for a start at which the driver is late, and check exclusions."""
+        gpus = [each for each in self._find().devices if each.name.startswith(f"{NVIDIA}=")]
+        models = self._models(gpus)
+        if not self.monitor.driver.gpus:
+            return
+        # Keep an excluded GPU that is gone, so that the agent still accepts its exclusion.
+        gone = (each for each in self._remembered() if self._is_excluded(each))
+        gpus += [each for each in gone if each.name not in {gpu.name for gpu in gpus}]
+        kept = {each.name: models[each.name] for each in gpus if each.name in models}
+        self._save(replace(self._memo, models=kept))
+        for item in self._excluded:
+            if not any(self._is_named(each, item) for each in gpus):
+                found = ", ".join(f"{id_of(name)} ({model})" for name, model in kept.items())
+                raise InvalidValue("exclude-gpus", item, f"matches none of the GPUs: {found}")
+
+    def _remembered(self) -> list[Device]:
+        """Return the GPUs that the driver listed at the agent's previous start."""
+        resource = next(name for name, kind in self._cdi.items() if kind == NVIDIA)
+        return [Device(resource, name, (id_of(name),)) for name in self._memo.models]
+
+    def _is_named(self, gpu: Device, item: str) -> bool:
+        model = self._memo.models.get(gpu.name, "")
+        return item in gpu.ids or bool(model and has_model(model_name([model]), item))
+
+    def _is_excluded(self, device: Device) -> bool:
+        return any(self._is_named(device, each) for each in self._excluded)
+
+    def _find(self) -> Inventory:
+        """Return all devices, including the excluded GPUs."""
+        gpus, problem = self.monitor.driver
+        found = self._discovery.scan(gpus)
+        if not (problem and self._has_nvidia):
+            return found
+        own = [each for each in found.devices if each.name.startswith(f"{NVIDIA}=")]
+        others = [each for each in found.devices if each not in own]
+        waiting = (replace(each, problem=problem) for each in own or self._remembered())
+        # A task that starts now must not be able to open the GPUs once the driver is up.
+        return Inventory((*waiting, *others), found.numbers | driver.ALL_NUMBERS)
+
+    def _offered(self) -> Inventory:
+        found = self._find()
+        return found._replace(devices=tuple(d for d in found.devices if not self._is_excluded(d)))
+
     def _classify_slices(self, declared_gpus: float, *, has_tasks: bool) -> None:
         """Give the MIG slices of each profile a resource of their own."""
-        gpus = [each for each in self._discovery.scan().devices if each.resource == "gpus"]
+        gpus = [each for each in self._offered().devices if each.resource == "gpus"]
         models, slices = self._models(gpus), [each.name for each in gpus if each.is_slice]
         resources = {each: slice_resource(models.get(each, "")) for each in slices}
         if has_tasks:
-            resources = self._memo.slices
+            known = self._memo.slices
+            resources = {d.name: known[name] for d in gpus for name in d.aliases if name in known}
+            resources = known | resources
         elif declared_gpus > len(gpus) - len(slices):
             resources = {}
         self._splits_slices = bool(resources) or not slices
@@ -109,16 +185,17 @@ class DeviceManager:
         pool.inventory = self._inventory
         gpus = [each for each, _ in pool.slots("gpus")]
         models = self._models(gpus)
-        # A slice that still counts as a GPU must not be selected by the name of the whole GPU.
-        names = ("mig" if each.is_slice else models.get(each.name) for each in gpus)
+        names = (device_model(models.get(d.name, ""), is_slice=d.is_slice) for d in gpus)
         return model_name(filter(None, names))
 
     def hold(self, name: str, reason: str | None) -> None:
         """Deactivate a device, or reactivate it if `reason` is None. The next scan shows that."""
         known = (d.aliases for d in self._inventory.devices if d.name == name)
         aliases = next(known, [name])
+        # An index can pass to another GPU at a reboot.
+        lasting = next((each for each in aliases if is_uuid(id_of(each))), name)
         holds = {key: text for key, text in self._memo.holds.items() if key not in aliases}
-        changed = replace(self._memo, holds=holds if reason is None else holds | {name: reason})
+        changed = replace(self._memo, holds=holds if reason is None else holds | {lasting: reason})
         if reason is None:
             changed = replace(changed, xids={k: v for k, v in changed.xids.items() if k != name})
         # Write first, so that the agent confirms only a change that survives a restart.
@@ -174,16 +251,24 @@ class DeviceManager:
     def _shortage(self, kind: str, found: int) -> str:
         where = ", ".join(self._directories)
         text = f"the CDI files (*.json, *.yaml) in {where} describe {found} of kind {kind}"
+        if kind == NVIDIA and self.monitor.driver.gpus:
+            text = f"NVIDIA's driver lists {found}" + " besides --exclude-gpus" * bool(
+                self._excluded
+            )
+        elif kind == NVIDIA and self.monitor.error:
+            text = f"{self.monitor.error}, and {text}"
         return "; ".join([text, *self._discovery.errors[:3]])
 
     def scan(self) -> Inventory:
-        """Read the CDI files and return the devices. Log each new or resolved problem."""
-        found = self._discovery.scan()
+        """Return the devices as they are now. Log each new or resolved problem."""
+        found = self._offered()
         devices = tuple(map(self._with_resource, found.devices))
         inventory = self._inventory = Inventory(devices, found.numbers, self._memo.holds)
         missing = (f"{each.name}: {each.problem}" for each in inventory.devices if each.problem)
-        problems = {*self._discovery.errors, *missing}
-        problems |= {f"{each}: missing, so not mounted" for each in self._discovery.skipped_mounts}
+        problems = {*self._discovery.errors, *self._discovery.notes, *missing}
+        if self._runs_images:
+            lacks = (each.image_problem for each in devices if each.image_problem)
+            problems |= {f"tasks with an image cannot use a device: {each}" for each in lacks}
         for problem in sorted(problems - self._problems):
             log.warning("device problem", problem=problem)
         for problem in sorted(self._problems - problems):
@@ -196,14 +281,22 @@ class DeviceManager:
             return device
         return replace(device, resource=self._memo.slices.get(device.name, UNKNOWN_SLICES))
 
-    async def create_nodes(self, interval_s: float) -> None:
-        """Keep creating the control nodes that NVIDIA's GPUs lack, until cancelled."""
-        while NVIDIA in self._cdi.values():
-            await nvidia.create_nodes(self._inventory)
-            await asyncio.sleep(interval_s)
+    async def _repair(self, inventory: Inventory) -> None:
+        """Create the control nodes and the CDI file that NVIDIA's GPUs lack."""
+        await nvidia.create_nodes(inventory, self._timeout_s)
+        if self.monitor.driver.problem or not self.monitor.driver.gpus:
+            return
+        gpus = [each for each in inventory.devices if each.name.startswith(f"{NVIDIA}=")]
+        lacks = {each.image_problem for each in gpus if self._runs_images}
+        lacks = (lacks | {each.problem for each in gpus if each.is_slice}) - {""}
+        if lacks and lacks != self._generated_for and shutil.which("nvidia-ctk"):
+            self._generated_for = lacks
+            await nvidia.generate_cdi(self._work_dir / _OWN_CDI, self._timeout_s)
 
     async def watch(self, interval_s: float, refresh: Callable[[], None]) -> None:
-        """Call `refresh` periodically, if there are CDI files to watch."""
+        """Periodically repair what the devices lack, and then call `refresh`."""
         while self._cdi:
             await asyncio.sleep(interval_s)
+            if self._has_nvidia:
+                await self._repair(self._inventory)
             refresh()

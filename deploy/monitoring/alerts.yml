@@ -162,7 +162,7 @@ groups:
           description: "They are not offered. `mesos-py agents` gives their names and the reason."
 
       - alert: MesosPyGpuFaulty
-        expr: max by (hostname, cause) (mesos_py_master_agent_devices_withheld{cause=~"hardware|failures"}) > 0
+        expr: max by (hostname, cause) (mesos_py_master_agent_devices_withheld{cause=~"hardware|driver|failures"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:

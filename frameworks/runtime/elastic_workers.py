@@ -24,6 +24,7 @@ from mesos_py import (
 )
 from mesos_py.config import textfiles
 from mesos_py.constraints import can_run
+from mesos_py.model.gpu_models import model_labels
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from mesos_py.pools.pool_scheduler import PoolScheduler
 from mesos_py.security.defaults import default_master
@@ -130,7 +131,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             connect_timeout_s=_CONNECT_S,
             thread_name=f"{engine} worker pool",
         )
-        self._driver.set_filters(constraints=can_run(container, size.gpu_request.model))
+        self._driver.set_filters(constraints=can_run(container, size.gpu_request.model, mixed=True))
         self._answered = threading.Event()
         self._master_host: str | None = None
         self._started = False
@@ -251,6 +252,7 @@ class ElasticWorkers(PoolScheduler[WorkerPool]):
             resources=start.resources,
             env=command.env,
             secret_env=command.secret_env,
+            labels=model_labels(self._pool.shape.gpu_request.model),
             uris=command.uris,
             container=self._container,
             user=self._user,

@@ -12,7 +12,7 @@ from mesos_py.cell.tables import read_table
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import surplus_of
 from mesos_py.v1 import cell_pb2 as cell
-from mesos_py.v1.types_pb2 import AgentInfo, Unavailability
+from mesos_py.v1.types_pb2 import AgentInfo, GpuModels, Unavailability
 
 # Prefixes of the `inactive` reasons from which an agent can recover by itself.
 _TEMPORARY = ("the agent is unhealthy", "the agent is disconnected", "the agent is unresponsive")
@@ -104,6 +104,7 @@ class CellView:
             GPUs, except on the agents in `outlook.ready`. See `uses_gpu_surplus`.
         busy_since: For GPU-capable frameworks, the Unix time at which each agent's oldest GPU task
             without a time limit started. Agents without such a task are omitted.
+        gpu_models: For GPU-capable frameworks, the GPUs of each agent that has several models.
     """
 
     agents: Mapping[str, CellAgent]
@@ -115,6 +116,7 @@ class CellView:
     outlook: Outlook = field(default_factory=Outlook)
     gpu_surplus_only: bool = False
     busy_since: Mapping[str, float] = field(default_factory=dict)
+    gpu_models: Mapping[str, GpuModels] = field(default_factory=dict)
 
     def __iter__(self) -> Iterator[CellAgent]:
         return iter(self.agents.values())
@@ -155,6 +157,7 @@ class Replica:
     def __init__(self) -> None:
         self._agents: dict[str, CellAgent] = {}
         self._busy_since: dict[str, float] = {}
+        self._gpu_models: dict[str, GpuModels] = {}
         # All free resources of the agents whose `CellAgent.free` has only the GPU surplus.
         self._all_free: dict[str, Resources] = {}
         self._snapshot = cell.Snapshot()
@@ -168,7 +171,7 @@ class Replica:
         """Apply an update from a CELL event."""
         if update.HasField("snapshot"):
             self._agents, self._busy_since, self._outlook = {}, {}, Outlook()
-            self._all_free = {}
+            self._all_free, self._gpu_models = {}, {}
             self._snapshot.CopyFrom(update.snapshot)
         for agent_id in update.removed:
             self._agents.pop(agent_id, None)
@@ -220,6 +223,10 @@ class Replica:
         for agent_id in (*update.agent_ids, *update.removed) if self._busy_since else ():
             self._busy_since.pop(agent_id, None)
         self._busy_since.update(update.busy_since)
+        for agent_id in (*update.agent_ids, *update.removed) if self._gpu_models else ():
+            self._gpu_models.pop(agent_id, None)
+        for agent_id, each in update.gpu_models.items():
+            self._gpu_models[agent_id] = GpuModels(models=each.models)
         self._revision += 1
         self._view = None
 
@@ -243,5 +250,6 @@ class Replica:
                 self._outlook,
                 snapshot.gpu_surplus_only,
                 self._busy_since.copy(),
+                self._gpu_models.copy(),
             )
         return self._view

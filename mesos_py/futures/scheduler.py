@@ -43,6 +43,7 @@ from mesos_py.futures.script_modules import ScriptModules
 from mesos_py.futures.settings import CallOptions, Settings
 from mesos_py.futures.versions import VersionCheck
 from mesos_py.futures.wire import Frame, Kind
+from mesos_py.model.gpu_models import model_labels
 from mesos_py.operator import OperatorClient
 from mesos_py.pools.core.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from mesos_py.pools.exit_status import KILLED, describe_exit, memory_hint
@@ -142,7 +143,8 @@ class CallScheduler(PoolScheduler[CallPool]):
             connect_timeout_s=connect_timeout_s,
             thread_name="futures scheduler",
         )
-        self._driver.set_filters(constraints=can_run(settings.container, size.gpu_request.model))
+        constraints = can_run(settings.container, size.gpu_request.model, mixed=True)
+        self._driver.set_filters(constraints=constraints)
         self.blocked = self.closing = self.expired = self.stopped = False
         self._settings, self._modules, self._versions = settings, modules, versions
         self._crowded, self._ended = crowded, ended
@@ -278,6 +280,7 @@ class CallScheduler(PoolScheduler[CallPool]):
                 # The code is not confidential, but would clutter every view of the task.
                 worker_code.CODE_VARIABLE: worker_code.supervisor_code(),
             },
+            labels=model_labels(self._pool.shape.gpu_request.model),
             uris=settings.uris,
             container=settings.container,
             # Override the image's default user, which could not write to the sandbox.

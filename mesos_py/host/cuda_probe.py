@@ -3,10 +3,12 @@
 With a number of seconds as its argument, the program is the task of `doctor --gpus`. Its source is
 then passed to the agent's `python3`, which may be as old as 3.7 and has no packages. With a JSON
 list of the arguments of `why_unusable`, the program is the agent's quick test of a suspect GPU.
+With "start", the program prints the result of cuInit, or nothing if the host has no CUDA.
 """
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import json
 import os
@@ -117,5 +119,8 @@ def main(seconds: float) -> None:
 if __name__ == "__main__":
     if sys.argv[1].startswith("["):
         sys.stdout.write(why_unusable(*json.loads(sys.argv[1])))
+    elif sys.argv[1] == "start":
+        with contextlib.suppress(OSError):
+            sys.stdout.write(str(ctypes.CDLL("libcuda.so.1").cuInit(0)))
     else:
         main(float(sys.argv[1]))

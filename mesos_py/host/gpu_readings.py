@@ -11,6 +11,9 @@ from typing import Any, Final
 
 from mesos_py.errors import Unavailable
 
+NO_LIBRARY: Final = "NVIDIA's driver is not installed"
+NOT_LOADED: Final = "NVIDIA's driver is not loaded"
+UPGRADED: Final = "NVIDIA's libraries and the loaded driver differ in version; reboot the host"
 _MAX_LINE_BYTES: Final = 16 << 20
 _EXIT_WAIT_S: Final = 1.0
 

@@ -8,9 +8,11 @@ where 0 prints one line. A failed call leaves a value null, and is listed under 
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import json
 import math
 import os
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -20,7 +22,8 @@ from typing import Any, Final
 import psutil
 import pynvml
 
-from mesos_py.base.prctl import set_parent_death_signal
+from mesos_py.base.prctl import set_parent_death_signal, tethered
+from mesos_py.host.gpu_readings import NO_LIBRARY, NOT_LOADED, UPGRADED
 
 Json = dict[str, Any]
 
@@ -31,8 +34,25 @@ _FATAL: Final = {
     pynvml.NVML_ERROR_INSUFFICIENT_POWER: "its power cables are not attached properly",
     pynvml.NVML_ERROR_IRQ_ISSUE: "its interrupts do not work",
 }
-# By nvmlDeviceGpuRecoveryAction_t. Action 3 asks only that traffic between GPUs ends.
-_RECOVERIES: Final = {1: "it needs a reset", 2: "its host needs a reboot", 4: "it needs a reset"}
+# By nvmlDeviceGpuRecoveryAction_t. Actions 3 and 5 concern only the traffic between GPUs.
+_RECOVERIES: Final = {
+    **dict.fromkeys((1, 4, 6), "it needs a reset"),
+    **dict.fromkeys((2, 7), "its host needs a reboot"),
+}
+_DRIVER_ERRORS: Final = {
+    pynvml.NVML_ERROR_LIBRARY_NOT_FOUND: NO_LIBRARY,
+    pynvml.NVML_ERROR_DRIVER_NOT_LOADED: NOT_LOADED,
+    pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH: UPGRADED,
+}
+_NO_FABRIC: Final = "CUDA waits for Fabric Manager; see `systemctl status nvidia-fabricmanager`"
+_FABRIC_PENDING: Final = (
+    pynvml.NVML_GPU_FABRIC_STATE_NOT_STARTED,
+    pynvml.NVML_GPU_FABRIC_STATE_IN_PROGRESS,
+)
+# The results of cuInit that concern the whole host. Any other error may be due to a single GPU.
+_CUDA_ERRORS: Final = {802: _NO_FABRIC, 803: UPGRADED, 804: UPGRADED}
+_CUDA_REPEAT_S: Final = 60.0
+_CUDA_WAIT_S: Final = 5.0
 # The Xid errors after which a GPU needs a reset. A program can cause many others, such as 13, 31
 # and 43, and must not be able to take a GPU out of service.
 _XIDS: Final = {
@@ -50,8 +70,52 @@ _MAX_EVENTS: Final = 1000
 _MAX_PROCESSES: Final = 64
 # Desktop programs can have a compute context too. They use less GPU memory than this.
 _DESKTOP_BYTES: Final = 512 << 20
+# The programs that keep a context for as long as a desktop or MPS runs, by the start of their name.
+# The kernel keeps 15 characters of a name.
+_DAEMONS: Final = (
+    *("nvidia-cuda-mps", "Xorg", "Xwayland", "gnome-shell", "gnome-remote-de", "kwin_"),
+    *("krdpserver", "nxnode", "dcvagent", "rustdesk", "sunshine"),
+)
 # The driver's utilization covers at most the last second, so slower polling would miss bursts.
 _POLL_S: Final = 1.0
+
+
+class CudaStart:
+    """Tests in a child process whether CUDA can start, which takes no memory on a GPU.
+
+    NVML keeps working when CUDA does not: before Fabric Manager is up, and after a package upgrade
+    has replaced the libraries of the loaded driver. It reports the fabric only from Hopper onwards.
+    """
+
+    def __init__(self) -> None:
+        self._code: int | None = None
+        self._child: subprocess.Popen[bytes] | None = None
+        self._started_s = -math.inf
+        self._has_ended = False
+
+    def update(self) -> None:
+        """Start a test if one is due, and collect the result of a test that has ended."""
+        # Wait only for the first result, which spares the GPUs a withholding at each start.
+        wait_s = _CUDA_WAIT_S if self._started_s == -math.inf else 0.01
+        is_due = self._code in _CUDA_ERRORS or time.monotonic() > self._started_s + _CUDA_REPEAT_S
+        if self._child is None and is_due:
+            argv = tethered([sys.executable, "-P", "-m", "mesos_py.host.cuda_probe", "start"])
+            with contextlib.suppress(OSError):
+                self._child = subprocess.Popen(argv, stdout=subprocess.PIPE)
+                self._started_s = time.monotonic()
+        if self._child is not None:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                output = self._child.communicate(timeout=wait_s)[0]
+                self._child, self._has_ended = None, True
+                self._code = int(output) if output.isdigit() else None
+
+    def problem(self, *, is_fabric_pending: bool) -> str:
+        """Say why CUDA cannot start on a GPU, or return ""."""
+        if self._code in _CUDA_ERRORS:
+            return _CUDA_ERRORS[self._code]
+        if is_fabric_pending and self._code != 0:
+            return _NO_FABRIC
+        return "" if self._has_ended else "CUDA is still starting"
 
 
 class Reader:
@@ -60,6 +124,7 @@ class Reader:
     def __init__(self) -> None:
         pynvml.nvmlInit()
         self._failures: dict[str, int] = {}
+        self._cuda = CudaStart()
         self._events = self._call("EventSetCreate")
         self._watched: set[str] = set()
         # By index: the handles of the last reading, and the GPUs that have been busy since.
@@ -81,6 +146,7 @@ class Reader:
 
     def read(self) -> Json:
         """Describe the driver, and each GPU followed by its MIG slices."""
+        self._cuda.update()
         xids, self._handles = dict(self._xids()), {}
         gpus = [each for n in range(pynvml.nvmlDeviceGetCount()) for each in self._gpu(n, xids)]
         self._busy.clear()
@@ -109,6 +175,7 @@ class Reader:
         if gpu.get("uuid"):
             self._known[index] = {name: gpu[name] for name in ("uuid", "model", "minor")}
         health = {"error": self._error(handle), "xid": xids.get(gpu.get("uuid") or "")}
+        health["unready"] = self._cuda.problem(is_fabric_pending=self._is_fabric_pending(handle))
         failures = {name: str(pynvml.NVMLError(code)) for name, code in self._failures.items()}
         yield gpu | self._known.get(index, {}) | health | {"failures": failures}
         slots = gpu.get("is_sliced") and self._call("DeviceGetMaxMigDeviceCount", handle)
@@ -116,21 +183,31 @@ class Reader:
             if (part := self._call("DeviceGetMigDeviceHandleByIndex", handle, slot)) is not None:
                 yield {"index": f"{index}:{slot}"} | self._describe(part) | health
 
+    def _is_fabric_pending(self, handle: object) -> bool:
+        info = pynvml.c_nvmlGpuFabricInfo_t()
+        if handle is not None:
+            self._call("DeviceGetGpuFabricInfo", handle, ctypes.byref(info))
+        return info.state in _FABRIC_PENDING or bool(info.state and info.status)
+
     def _describe(self, handle: object) -> Json:
         # Version 1 of the call counts the driver's own memory as used.
         memory = self._call("DeviceGetMemoryInfo", handle, pynvml.nvmlMemory_v2)
         memory = memory or self._call("DeviceGetMemoryInfo", handle)
         drawing = {each.pid for each in self._processes(handle, "Graphics")}
+        # The clients of an MPS server have a list of their own.
+        users = [*self._processes(handle, "Compute"), *self._processes(handle, "MPSCompute")]
+        sizes = {each.pid: each.usedGpuMemory or 0 for each in users}
         computing = [
-            _process(each.pid)
-            for each in self._processes(handle, "Compute")[:_MAX_PROCESSES]
-            if each.pid not in drawing or (each.usedGpuMemory or 0) >= _DESKTOP_BYTES
+            _process(pid)
+            for pid, size in list(sizes.items())[:_MAX_PROCESSES]
+            if pid not in drawing or size >= _DESKTOP_BYTES
         ]
         return {
             "uuid": self._call("DeviceGetUUID", handle),
             "model": self._call("DeviceGetName", handle),
             "memory_total": memory and memory.total,
-            "memory_used": memory and memory.used,
+            # A GPU that shares the host's memory reports only the memory of each process.
+            "memory_used": memory.used if memory else sum(sizes.values()) or None,
             "processes": list(filter(None, computing)),
         }
 
@@ -169,11 +246,11 @@ class Reader:
 
 
 def _process(pid: int) -> Json | None:
-    """Gather what may identify a process's container, or return None for NVIDIA's MPS server."""
+    """Gather what may identify a process's container, or return None for one of `_DAEMONS`."""
     found: Json = {"pid": pid}
     with contextlib.suppress(psutil.Error, OSError, OverflowError):
         process = psutil.Process(pid)
-        if process.name().startswith("nvidia-cuda-mps"):
+        if process.name().startswith(_DAEMONS):
             return None
         family = [process, *process.parents()]
         found["lineage"] = [os.getsid(pid), *(each.pid for each in family)]
@@ -204,7 +281,7 @@ def main(interval_s: float) -> None:
                 reader.poll()
             _send(reader.read())
     except pynvml.NVMLError as error:
-        _send({"error": str(error)})
+        _send({"error": _DRIVER_ERRORS.get(error.value, str(error))})
 
 
 if __name__ == "__main__":

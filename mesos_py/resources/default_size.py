@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from mesos_py.resources.gpus import GpuRequest, count_gpus, has_model
+from mesos_py.resources.gpus import GpuRequest, count_gpus, includes_model
 from mesos_py.resources.scalars import MILLI
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class Bound(NamedTuple):
 
     def serves(self, request: GpuRequest) -> bool:
         """Return whether this is an agent with GPUs of the requested kind, if any is requested."""
-        has_gpus = request.resource in self.scalars and has_model(self.model, request.model)
+        has_gpus = request.resource in self.scalars and includes_model(self.model, request.model)
         return not self.role and (has_gpus or not request.number)
 
     def binds(self, role: str) -> bool:

@@ -1,7 +1,8 @@
 """GPU models, and requests for GPUs such as "2", "a100:2" or "1g.10gb:1".
 
-A model selects agents, through their attribute `gpu_model`. A Multi-Instance GPU (MIG) profile
-selects a resource of its own, so that no slice is counted as a whole GPU.
+A model selects agents, through their attribute `gpu_model`; see `mesos_py.model.gpu_models` for
+agents with several models. A Multi-Instance GPU (MIG) profile selects a resource of its own, so
+that no slice is counted as a whole GPU.
 """
 
 from __future__ import annotations
@@ -80,6 +81,22 @@ def profile_of(resource: str) -> str:
 def model_name(products: Iterable[str]) -> str:
     """Return the `gpu_model` of an agent with these products, such as "a100-sxm4-80gb+t4"."""
     return "+".join(sorted({"-".join(_parts(each)) for each in products}))
+
+
+def device_model(product: str, *, is_slice: bool) -> str:
+    """Return the model of one unit of `gpus`."""
+    # A slice that still counts as a GPU must not be selected by the name of the whole GPU.
+    return "mig" if is_slice else model_name([product])
+
+
+def is_mixed(attribute: str) -> bool:
+    """Return whether an agent with this `gpu_model` has several models."""
+    return "+" in attribute
+
+
+def includes_model(attribute: str, model: str) -> bool:
+    """Return whether any GPU of an agent with this `gpu_model` is of the requested model."""
+    return any(has_model(each, model) for each in attribute.split("+"))
 
 
 @lru_cache(maxsize=256)

@@ -36,16 +36,16 @@ def checked_size(
             total = Resources.from_proto("total_resources", agent.total_resources)
             bounds += bounds_of(agent.agent_info, total)
     kinds = {
-        gpus.profile_of(name) or each.model or "GPUs of unknown model"
+        gpus.profile_of(name) or model or "GPUs of unknown model"
         for each in bounds
         for name in filter(gpus.is_gpu, each.scalars)
+        for model in each.model.split("+")
     }
     if kinds and not any(each.serves(request) for each in bounds):
         reason = (
             f"no agent has such GPUs; the cluster has {shortened(', '.join(sorted(kinds)), 300)}"
         )
-        mixed = "; an agent with several models takes only requests that all of them satisfy"
-        raise InvalidValue(field, value, reason + mixed * any("+" in each for each in kinds))
+        raise InvalidValue(field, value, reason)
     for known in client.roles():
         bounds += role_bounds(known.name, policy_from_proto("policy", known.policy))
     return default_size(bounds, role, cpus, request, least_mb)

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16mesos_py/v1/cell.proto\x12\x10mesos_py.v1.cell\x1a\x17mesos_py/v1/types.proto\"$\n\x05Watch\x12\r\n\x05tasks\x18\x01 \x01(\x08\x12\x0c\n\x04stop\x18\x02 \x01(\x08\"\xf3\x01\n\rResourceTable\x12\x37\n\x07\x63olumns\x18\x01 \x03(\x0b\x32&.mesos_py.v1.cell.ResourceTable.Column\x12\x37\n\x07\x62undles\x18\x02 \x03(\x0b\x32&.mesos_py.v1.cell.ResourceTable.Bundle\x12\x15\n\rbundle_of_row\x18\x03 \x03(\r\x1a%\n\x06\x43olumn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05milli\x18\x02 \x03(\x04\x1a\x32\n\x06\x42undle\x12(\n\tresources\x18\x01 \x03(\x0b\x32\x15.mesos_py.v1.Resource\"\xd1\x06\n\x06Update\x12,\n\x08snapshot\x18\x01 \x01(\x0b\x32\x1a.mesos_py.v1.cell.Snapshot\x12\x12\n\nincomplete\x18\x02 \x01(\x08\x12\x0f\n\x07removed\x18\x03 \x03(\t\x12.\n\x06\x61gents\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.cell.Update.Agent\x12/\n\x06totals\x18\x05 \x01(\x0b\x32\x1f.mesos_py.v1.cell.ResourceTable\x12\x11\n\tagent_ids\x18\x06 \x03(\t\x12\x10\n\x08versions\x18\x07 \x03(\x04\x12-\n\x04\x66ree\x18\x08 \x01(\x0b\x32\x1f.mesos_py.v1.cell.ResourceTable\x12,\n\x05tasks\x18\t \x03(\x0b\x32\x1d.mesos_py.v1.cell.Update.Task\x12\x37\n\x0etask_resources\x18\n \x01(\x0b\x32\x1f.mesos_py.v1.cell.ResourceTable\x12*\n\x07outlook\x18\x0b \x01(\x0b\x32\x19.mesos_py.v1.cell.Outlook\x12;\n\nbusy_since\x18\x0c \x03(\x0b\x32\'.mesos_py.v1.cell.Update.BusySinceEntry\x1a\xde\x01\n\x05\x41gent\x12$\n\x04info\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.AgentInfo\x12\x10\n\x08inactive\x18\x02 \x01(\t\x12\r\n\x05roles\x18\x03 \x03(\t\x12\x33\n\x0eunavailability\x18\x04 \x01(\x0b\x32\x1b.mesos_py.v1.Unavailability\x12*\n\x07network\x18\x05 \x01(\x0b\x32\x19.mesos_py.v1.NetworkUsage\x12-\n\x0e\x64rain_deadline\x18\x06 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x1a\\\n\x04Task\x12\x0b\n\x03row\x18\x01 \x01(\r\x12\x14\n\x0c\x66ramework_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x12\n\nprecedence\x18\x05 \x01(\x11\x1a\x30\n\x0e\x42usySinceEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\x82\x01\n\x07Outlook\x12.\n\x05ready\x18\x01 \x03(\x0b\x32\x1f.mesos_py.v1.cell.Outlook.Ready\x12\x0f\n\x07\x62locked\x18\x02 \x03(\t\x1a\x36\n\x05Ready\x12\x0c\n\x04need\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\r\"\xd3\x01\n\x08Snapshot\x12\r\n\x05\x65poch\x18\x01 \x01(\t\x12\x12\n\nmax_claims\x18\x02 \x01(\r\x12\x45\n\x0emax_precedence\x18\x03 \x03(\x0b\x32-.mesos_py.v1.cell.Snapshot.MaxPrecedenceEntry\x12\r\n\x05tasks\x18\x04 \x01(\x08\x12\x18\n\x10gpu_surplus_only\x18\x05 \x01(\x08\x1a\x34\n\x12MaxPrecedenceEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x11:\x02\x38\x01\"\x8c\x01\n\x05\x43laim\x12#\n\x04task\x18\x01 \x01(\x0b\x32\x15.mesos_py.v1.TaskInfo\x12\x1a\n\ragent_version\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\noperations\x18\x03 \x03(\x0b\x32\x1c.mesos_py.v1.Offer.OperationB\x10\n\x0e_agent_version\"\xa6\x01\n\x06\x43ommit\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\t\x12\'\n\x06\x63laims\x18\x03 \x03(\x0b\x32\x17.mesos_py.v1.cell.Claim\x12\x0c\n\x04gang\x18\x04 \x01(\x08\x12\x0c\n\x04role\x18\x05 \x01(\t\x12\x12\n\nprecedence\x18\x06 \x01(\x11\x12\x0f\n\x07preempt\x18\x07 \x01(\x08\x12\x0b\n\x03job\x18\x08 \x01(\t\"\xd4\x02\n\tRejection\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12\x32\n\x06reason\x18\x03 \x01(\x0e\x32\".mesos_py.v1.cell.Rejection.Reason\x12\x0f\n\x07message\x18\x04 \x01(\t\"\xde\x01\n\x06Reason\x12\x0b\n\x07UNKNOWN\x10\x00\x12\x0b\n\x07VERSION\x10\x01\x12\r\n\tRESOURCES\x10\x02\x12\x0e\n\nAGENT_GONE\x10\x03\x12\x12\n\x0e\x41GENT_INACTIVE\x10\x04\x12\x0f\n\x0bNOT_ALLOWED\x10\x05\x12\r\n\tGUARANTEE\x10\x06\x12\t\n\x05LIMIT\x10\x07\x12\x08\n\x04RATE\x10\x08\x12\x08\n\x04GANG\x10\t\x12\x0b\n\x07INVALID\x10\n\x12\x0f\n\x0bSTALE_EPOCH\x10\x0b\x12\x0e\n\nRECOVERING\x10\x0c\x12\x0b\n\x07TIMEOUT\x10\r\x12\r\n\tWITHDRAWN\x10\x0e\"\xa0\x03\n\x0c\x43ommitResult\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x37\n\x07outcome\x18\x02 \x01(\x0e\x32&.mesos_py.v1.cell.CommitResult.Outcome\x12\x10\n\x08launched\x18\x03 \x01(\r\x12\x0f\n\x07pending\x18\x04 \x01(\r\x12/\n\nrejections\x18\x05 \x03(\x0b\x32\x1b.mesos_py.v1.cell.Rejection\x12\x32\n\x06reason\x18\x06 \x01(\x0e\x32\".mesos_py.v1.cell.Rejection.Reason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\r\n\x05\x66ield\x18\x08 \x01(\t\x12\r\n\x05value\x18\t \x01(\t\x12&\n\x04rows\x18\n \x01(\x0b\x32\x18.mesos_py.v1.cell.Update\x12\x11\n\tduplicate\x18\x0b \x01(\x08\"M\n\x07Outcome\x12\x0b\n\x07UNKNOWN\x10\x00\x12\r\n\tCOMMITTED\x10\x01\x12\x0b\n\x07PARTIAL\x10\x02\x12\x0b\n\x07PENDING\x10\x03\x12\x0c\n\x08REJECTED\x10\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16mesos_py/v1/cell.proto\x12\x10mesos_py.v1.cell\x1a\x17mesos_py/v1/types.proto\"$\n\x05Watch\x12\r\n\x05tasks\x18\x01 \x01(\x08\x12\x0c\n\x04stop\x18\x02 \x01(\x08\"\xf3\x01\n\rResourceTable\x12\x37\n\x07\x63olumns\x18\x01 \x03(\x0b\x32&.mesos_py.v1.cell.ResourceTable.Column\x12\x37\n\x07\x62undles\x18\x02 \x03(\x0b\x32&.mesos_py.v1.cell.ResourceTable.Bundle\x12\x15\n\rbundle_of_row\x18\x03 \x03(\r\x1a%\n\x06\x43olumn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05milli\x18\x02 \x03(\x04\x1a\x32\n\x06\x42undle\x12(\n\tresources\x18\x01 \x03(\x0b\x32\x15.mesos_py.v1.Resource\"\xd8\x07\n\x06Update\x12,\n\x08snapshot\x18\x01 \x01(\x0b\x32\x1a.mesos_py.v1.cell.Snapshot\x12\x12\n\nincomplete\x18\x02 \x01(\x08\x12\x0f\n\x07removed\x18\x03 \x03(\t\x12.\n\x06\x61gents\x18\x04 \x03(\x0b\x32\x1e.mesos_py.v1.cell.Update.Agent\x12/\n\x06totals\x18\x05 \x01(\x0b\x32\x1f.mesos_py.v1.cell.ResourceTable\x12\x11\n\tagent_ids\x18\x06 \x03(\t\x12\x10\n\x08versions\x18\x07 \x03(\x04\x12-\n\x04\x66ree\x18\x08 \x01(\x0b\x32\x1f.mesos_py.v1.cell.ResourceTable\x12,\n\x05tasks\x18\t \x03(\x0b\x32\x1d.mesos_py.v1.cell.Update.Task\x12\x37\n\x0etask_resources\x18\n \x01(\x0b\x32\x1f.mesos_py.v1.cell.ResourceTable\x12*\n\x07outlook\x18\x0b \x01(\x0b\x32\x19.mesos_py.v1.cell.Outlook\x12;\n\nbusy_since\x18\x0c \x03(\x0b\x32\'.mesos_py.v1.cell.Update.BusySinceEntry\x12;\n\ngpu_models\x18\r \x03(\x0b\x32\'.mesos_py.v1.cell.Update.GpuModelsEntry\x1a\xde\x01\n\x05\x41gent\x12$\n\x04info\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.AgentInfo\x12\x10\n\x08inactive\x18\x02 \x01(\t\x12\r\n\x05roles\x18\x03 \x03(\t\x12\x33\n\x0eunavailability\x18\x04 \x01(\x0b\x32\x1b.mesos_py.v1.Unavailability\x12*\n\x07network\x18\x05 \x01(\x0b\x32\x19.mesos_py.v1.NetworkUsage\x12-\n\x0e\x64rain_deadline\x18\x06 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x1a\\\n\x04Task\x12\x0b\n\x03row\x18\x01 \x01(\r\x12\x14\n\x0c\x66ramework_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x12\n\nprecedence\x18\x05 \x01(\x11\x1a\x30\n\x0e\x42usySinceEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x1aH\n\x0eGpuModelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.mesos_py.v1.GpuModels:\x02\x38\x01\"\x82\x01\n\x07Outlook\x12.\n\x05ready\x18\x01 \x03(\x0b\x32\x1f.mesos_py.v1.cell.Outlook.Ready\x12\x0f\n\x07\x62locked\x18\x02 \x03(\t\x1a\x36\n\x05Ready\x12\x0c\n\x04need\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\r\"\xd3\x01\n\x08Snapshot\x12\r\n\x05\x65poch\x18\x01 \x01(\t\x12\x12\n\nmax_claims\x18\x02 \x01(\r\x12\x45\n\x0emax_precedence\x18\x03 \x03(\x0b\x32-.mesos_py.v1.cell.Snapshot.MaxPrecedenceEntry\x12\r\n\x05tasks\x18\x04 \x01(\x08\x12\x18\n\x10gpu_surplus_only\x18\x05 \x01(\x08\x1a\x34\n\x12MaxPrecedenceEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x11:\x02\x38\x01\"\x8c\x01\n\x05\x43laim\x12#\n\x04task\x18\x01 \x01(\x0b\x32\x15.mesos_py.v1.TaskInfo\x12\x1a\n\ragent_version\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\noperations\x18\x03 \x03(\x0b\x32\x1c.mesos_py.v1.Offer.OperationB\x10\n\x0e_agent_version\"\xa6\x01\n\x06\x43ommit\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\t\x12\'\n\x06\x63laims\x18\x03 \x03(\x0b\x32\x17.mesos_py.v1.cell.Claim\x12\x0c\n\x04gang\x18\x04 \x01(\x08\x12\x0c\n\x04role\x18\x05 \x01(\t\x12\x12\n\nprecedence\x18\x06 \x01(\x11\x12\x0f\n\x07preempt\x18\x07 \x01(\x08\x12\x0b\n\x03job\x18\x08 \x01(\t\"\xd4\x02\n\tRejection\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12\x32\n\x06reason\x18\x03 \x01(\x0e\x32\".mesos_py.v1.cell.Rejection.Reason\x12\x0f\n\x07message\x18\x04 \x01(\t\"\xde\x01\n\x06Reason\x12\x0b\n\x07UNKNOWN\x10\x00\x12\x0b\n\x07VERSION\x10\x01\x12\r\n\tRESOURCES\x10\x02\x12\x0e\n\nAGENT_GONE\x10\x03\x12\x12\n\x0e\x41GENT_INACTIVE\x10\x04\x12\x0f\n\x0bNOT_ALLOWED\x10\x05\x12\r\n\tGUARANTEE\x10\x06\x12\t\n\x05LIMIT\x10\x07\x12\x08\n\x04RATE\x10\x08\x12\x08\n\x04GANG\x10\t\x12\x0b\n\x07INVALID\x10\n\x12\x0f\n\x0bSTALE_EPOCH\x10\x0b\x12\x0e\n\nRECOVERING\x10\x0c\x12\x0b\n\x07TIMEOUT\x10\r\x12\r\n\tWITHDRAWN\x10\x0e\"\xa0\x03\n\x0c\x43ommitResult\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x37\n\x07outcome\x18\x02 \x01(\x0e\x32&.mesos_py.v1.cell.CommitResult.Outcome\x12\x10\n\x08launched\x18\x03 \x01(\r\x12\x0f\n\x07pending\x18\x04 \x01(\r\x12/\n\nrejections\x18\x05 \x03(\x0b\x32\x1b.mesos_py.v1.cell.Rejection\x12\x32\n\x06reason\x18\x06 \x01(\x0e\x32\".mesos_py.v1.cell.Rejection.Reason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\r\n\x05\x66ield\x18\x08 \x01(\t\x12\r\n\x05value\x18\t \x01(\t\x12&\n\x04rows\x18\n \x01(\x0b\x32\x18.mesos_py.v1.cell.Update\x12\x11\n\tduplicate\x18\x0b \x01(\x08\"M\n\x07Outcome\x12\x0b\n\x07UNKNOWN\x10\x00\x12\r\n\tCOMMITTED\x10\x01\x12\x0b\n\x07PARTIAL\x10\x02\x12\x0b\n\x07PENDING\x10\x03\x12\x0c\n\x08REJECTED\x10\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,6 +34,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_UPDATE_BUSYSINCEENTRY']._loaded_options = None
   _globals['_UPDATE_BUSYSINCEENTRY']._serialized_options = b'8\001'
+  _globals['_UPDATE_GPUMODELSENTRY']._loaded_options = None
+  _globals['_UPDATE_GPUMODELSENTRY']._serialized_options = b'8\001'
   _globals['_SNAPSHOT_MAXPRECEDENCEENTRY']._loaded_options = None
   _globals['_SNAPSHOT_MAXPRECEDENCEENTRY']._serialized_options = b'8\001'
   _globals['_WATCH']._serialized_start=69
@@ -45,31 +47,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESOURCETABLE_BUNDLE']._serialized_start=301
   _globals['_RESOURCETABLE_BUNDLE']._serialized_end=351
   _globals['_UPDATE']._serialized_start=354
-  _globals['_UPDATE']._serialized_end=1203
-  _globals['_UPDATE_AGENT']._serialized_start=837
-  _globals['_UPDATE_AGENT']._serialized_end=1059
-  _globals['_UPDATE_TASK']._serialized_start=1061
-  _globals['_UPDATE_TASK']._serialized_end=1153
-  _globals['_UPDATE_BUSYSINCEENTRY']._serialized_start=1155
-  _globals['_UPDATE_BUSYSINCEENTRY']._serialized_end=1203
-  _globals['_OUTLOOK']._serialized_start=1206
-  _globals['_OUTLOOK']._serialized_end=1336
-  _globals['_OUTLOOK_READY']._serialized_start=1282
-  _globals['_OUTLOOK_READY']._serialized_end=1336
-  _globals['_SNAPSHOT']._serialized_start=1339
-  _globals['_SNAPSHOT']._serialized_end=1550
-  _globals['_SNAPSHOT_MAXPRECEDENCEENTRY']._serialized_start=1498
-  _globals['_SNAPSHOT_MAXPRECEDENCEENTRY']._serialized_end=1550
-  _globals['_CLAIM']._serialized_start=1553
-  _globals['_CLAIM']._serialized_end=1693
-  _globals['_COMMIT']._serialized_start=1696
-  _globals['_COMMIT']._serialized_end=1862
-  _globals['_REJECTION']._serialized_start=1865
-  _globals['_REJECTION']._serialized_end=2205
-  _globals['_REJECTION_REASON']._serialized_start=1983
-  _globals['_REJECTION_REASON']._serialized_end=2205
-  _globals['_COMMITRESULT']._serialized_start=2208
-  _globals['_COMMITRESULT']._serialized_end=2624
-  _globals['_COMMITRESULT_OUTCOME']._serialized_start=2547
-  _globals['_COMMITRESULT_OUTCOME']._serialized_end=2624
+  _globals['_UPDATE']._serialized_end=1338
+  _globals['_UPDATE_AGENT']._serialized_start=898
+  _globals['_UPDATE_AGENT']._serialized_end=1120
+  _globals['_UPDATE_TASK']._serialized_start=1122
+  _globals['_UPDATE_TASK']._serialized_end=1214
+  _globals['_UPDATE_BUSYSINCEENTRY']._serialized_start=1216
+  _globals['_UPDATE_BUSYSINCEENTRY']._serialized_end=1264
+  _globals['_UPDATE_GPUMODELSENTRY']._serialized_start=1266
+  _globals['_UPDATE_GPUMODELSENTRY']._serialized_end=1338
+  _globals['_OUTLOOK']._serialized_start=1341
+  _globals['_OUTLOOK']._serialized_end=1471
+  _globals['_OUTLOOK_READY']._serialized_start=1417
+  _globals['_OUTLOOK_READY']._serialized_end=1471
+  _globals['_SNAPSHOT']._serialized_start=1474
+  _globals['_SNAPSHOT']._serialized_end=1685
+  _globals['_SNAPSHOT_MAXPRECEDENCEENTRY']._serialized_start=1633
+  _globals['_SNAPSHOT_MAXPRECEDENCEENTRY']._serialized_end=1685
+  _globals['_CLAIM']._serialized_start=1688
+  _globals['_CLAIM']._serialized_end=1828
+  _globals['_COMMIT']._serialized_start=1831
+  _globals['_COMMIT']._serialized_end=1997
+  _globals['_REJECTION']._serialized_start=2000
+  _globals['_REJECTION']._serialized_end=2340
+  _globals['_REJECTION_REASON']._serialized_start=2118
+  _globals['_REJECTION_REASON']._serialized_end=2340
+  _globals['_COMMITRESULT']._serialized_start=2343
+  _globals['_COMMITRESULT']._serialized_end=2759
+  _globals['_COMMITRESULT_OUTCOME']._serialized_start=2682
+  _globals['_COMMITRESULT_OUTCOME']._serialized_end=2759
 # @@protoc_insertion_point(module_scope)

@@ -226,6 +226,27 @@ class Update(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class GpuModelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _types_pb2.GpuModels: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _types_pb2.GpuModels | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     INCOMPLETE_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
@@ -238,6 +259,7 @@ class Update(_message.Message):
     TASK_RESOURCES_FIELD_NUMBER: _builtins.int
     OUTLOOK_FIELD_NUMBER: _builtins.int
     BUSY_SINCE_FIELD_NUMBER: _builtins.int
+    GPU_MODELS_FIELD_NUMBER: _builtins.int
     incomplete: _builtins.bool
     """More of the snapshot follows."""
     @_builtins.property
@@ -274,6 +296,10 @@ class Update(_message.Message):
     def busy_since(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
         """`Offer.busy_since` of those agents in `agent_ids` that have such a time."""
 
+    @_builtins.property
+    def gpu_models(self) -> _containers.MessageMap[_builtins.str, _types_pb2.GpuModels]:
+        """`Offer.gpu_models` of those agents in `agent_ids` that have several models."""
+
     def __init__(
         self,
         *,
@@ -289,10 +315,11 @@ class Update(_message.Message):
         task_resources: Global___ResourceTable | None = ...,
         outlook: Global___Outlook | None = ...,
         busy_since: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        gpu_models: _abc.Mapping[_builtins.str, _types_pb2.GpuModels] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["free", b"free", "outlook", b"outlook", "snapshot", b"snapshot", "task_resources", b"task_resources", "totals", b"totals"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "agents", b"agents", "busy_since", b"busy_since", "free", b"free", "incomplete", b"incomplete", "outlook", b"outlook", "removed", b"removed", "snapshot", b"snapshot", "task_resources", b"task_resources", "tasks", b"tasks", "totals", b"totals", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_ids", b"agent_ids", "agents", b"agents", "busy_since", b"busy_since", "free", b"free", "gpu_models", b"gpu_models", "incomplete", b"incomplete", "outlook", b"outlook", "removed", b"removed", "snapshot", b"snapshot", "task_resources", b"task_resources", "tasks", b"tasks", "totals", b"totals", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

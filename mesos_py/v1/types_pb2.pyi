@@ -5541,6 +5541,7 @@ class Offer(_message.Message):
     PLAN_FIELD_NUMBER: _builtins.int
     GPU_SURPLUS_FIELD_NUMBER: _builtins.int
     BUSY_SINCE_FIELD_NUMBER: _builtins.int
+    GPU_MODELS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     gpu_surplus: _builtins.bool
     """The agent has GPUs, and the offer is for what they do not keep. Prefer other agents."""
@@ -5578,6 +5579,12 @@ class Offer(_message.Message):
     def plan(self) -> Global___PlanInfo:
         """Set if a resource plan is in force."""
 
+    @_builtins.property
+    def gpu_models(self) -> Global___GpuModels:
+        """Set if the agent has GPUs of several models. To get GPUs of one model, name the model in the
+        task's label "mesos_py.gpu_model".
+        """
+
     def __init__(
         self,
         *,
@@ -5596,10 +5603,11 @@ class Offer(_message.Message):
         plan: Global___PlanInfo | None = ...,
         gpu_surplus: _builtins.bool | None = ...,
         busy_since: _builtins.float | None = ...,
+        gpu_models: Global___GpuModels | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since", "_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "busy_since", b"busy_since", "domain", b"domain", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since", "_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "busy_since", b"busy_since", "domain", b"domain", "framework_id", b"framework_id", "gpu_models", b"gpu_models", "gpu_surplus", b"gpu_surplus", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since", "_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "attributes", b"attributes", "busy_since", b"busy_since", "domain", b"domain", "executor_ids", b"executor_ids", "framework_id", b"framework_id", "gpu_surplus", b"gpu_surplus", "hostname", b"hostname", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "resources", b"resources", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since", "_gpu_surplus", b"_gpu_surplus", "agent_id", b"agent_id", "allocation_info", b"allocation_info", "attributes", b"attributes", "busy_since", b"busy_since", "domain", b"domain", "executor_ids", b"executor_ids", "framework_id", b"framework_id", "gpu_models", b"gpu_models", "gpu_surplus", b"gpu_surplus", "hostname", b"hostname", "id", b"id", "max_task_duration", b"max_task_duration", "plan", b"plan", "resources", b"resources", "unavailability", b"unavailability", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__busy_since: _TypeAlias = _typing.Literal["busy_since"]  # noqa: Y015
     _WhichOneofArgType__busy_since: _TypeAlias = _typing.Literal["_busy_since", b"_busy_since"]  # noqa: Y015
@@ -5611,6 +5619,53 @@ class Offer(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gpu_surplus) -> _WhichOneofReturnType__gpu_surplus | None: ...
 
 Global___Offer: _TypeAlias = Offer  # noqa: Y015
+
+@_typing.final
+class GpuModels(_message.Message):
+    """mesos-py extension: an agent's `gpus` by model, as the agent last reported them."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Model(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAME_FIELD_NUMBER: _builtins.int
+        TOTAL_FIELD_NUMBER: _builtins.int
+        FREE_FIELD_NUMBER: _builtins.int
+        name: _builtins.str
+        """As in the attribute `gpu_model`, such as "a100-sxm4-80gb"."""
+        total: _builtins.int
+        free: _builtins.int
+        """Those that are neither assigned nor withheld."""
+        def __init__(
+            self,
+            *,
+            name: _builtins.str = ...,
+            total: _builtins.int = ...,
+            free: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["free", b"free", "name", b"name", "total", b"total"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    MODELS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def models(self) -> _containers.RepeatedCompositeFieldContainer[Global___GpuModels.Model]: ...
+    def __init__(
+        self,
+        *,
+        models: _abc.Iterable[Global___GpuModels.Model] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["models", b"models"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GpuModels: _TypeAlias = GpuModels  # noqa: Y015
 
 @_typing.final
 class PlanInfo(_message.Message):
@@ -6500,7 +6555,9 @@ class AgentDevice(_message.Message):
     after its task has ended.
     """
     cause: _builtins.str
-    """The kind of problem: "operator", "hardware", "failures" or "outside". Empty for a missing device."""
+    """The kind of problem: "operator", "hardware", "driver", "failures" or "outside". Empty for a
+    missing device.
+    """
     index: _builtins.str
     """The index on the host, such as "2", or "2:0" for a MIG slice. Empty if it is unknown."""
     model: _builtins.str

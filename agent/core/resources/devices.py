@@ -10,13 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from agent.core.resources import device_choice
 from agent.core.resources.device_access import edits_for
 from agent.core.state.agent_state import AgentState
 from agent.core.state.device_pool import Device
 from agent.core.state.effects import ContainerSpec, LaunchContainer
 from agent.core.state.gpu_state import Condition
-from agent.core.state.records import Executor
-from agent.core.tasks import executors, launch_waits, returns
+from agent.core.state.records import Executor, Exit
+from agent.core.tasks import container_events, executors, launch_waits, returns
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_devices import describe_problem
@@ -78,8 +79,8 @@ def _assign(s: AgentState, executor: Executor, spec: ContainerSpec) -> bool:
     chosen: dict[str, list[Device]] = {}
     for resource in pool.counts:
         if count := int(_count(resource, spec.holders)):
-            chosen[resource] = pool.free(resource)[:count]
-            if len(chosen[resource]) < count:
+            some = chosen[resource] = device_choice.choose(s, spec, resource, count)
+            if len(some) < count or device_choice.image_problem(spec, some):
                 return False
     for resource, some in chosen.items():
         _hold(s, executor, resource, [each.name for each in some])
@@ -141,12 +142,19 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
         del s.devices.waiting[container_id]
         s.timers.cancel(timer)
         s.effects.append(LaunchContainer(spec))
+    elif why := _image_problem(s, spec):
+        container_events.failed(s, container_id, why, now, Exit(None, why, why, is_unfit=True))
     elif why := _shortage(s, spec):
         returns.return_unstarted(s, container_id, why, now)
     elif s.timers.at_s(timer) is None:
         s.timers.set(timer, now.monotonic_s + WAIT_S)
         reason = "waiting for the previous holder of its devices to exit"
         launch_waits.set_reason(s, container_id, reason, now)
+
+
+def _image_problem(s: AgentState, spec: ContainerSpec) -> str:
+    wanted = (name for name in s.devices.kinds if _count(name, spec.holders))
+    return device_choice.image_problem(spec, [d for name in wanted for d in s.devices.known(name)])
 
 
 def _shortage(s: AgentState, spec: ContainerSpec) -> str:
@@ -157,6 +165,7 @@ def _shortage(s: AgentState, spec: ContainerSpec) -> str:
     for resource in s.devices.kinds:
         slots = s.devices.slots(resource)
         soon = [each for each, holder in slots if holder is None or holder.terminating]
+        soon = device_choice.suitable(s, spec, soon)
         problems = ((each.name, each.index, *s.devices.problem(each)) for each in soon)
         missing = [describe_problem(*each) for each in problems if each[-1]]
         if (usable := len(soon) - len(missing)) < (count := _count(resource, spec.holders)):

@@ -15,14 +15,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 _NVIDIA_MAJOR: Final = 195
 _CHECKPOINT_S: Final = 60.0
-_STALE: Final = "; check it, and generate the CDI file again"
 
 
 def match(devices: Sequence[Device], readings: Sequence[Reading]) -> dict[str, Reading]:
     """Return the reading of each device that has one, by device name."""
     found = {d.name: each for d in devices for each in readings if _is_of(each, d)}
     # If no device matches, the CDI files are not about this driver's GPUs.
-    absent = Reading(error=f"the driver does not list it{_STALE}")
+    absent = Reading(error="the driver does not list it")
     return {each.name: absent for each in devices if found} | found
 
 
@@ -46,7 +45,9 @@ def apply(s: AgentState, readings: Sequence[Reading], now: Now) -> None:
         condition = pool.conditions[device.name]
         old = condition.reading
         if (new := matched.get(device.name)) is None:
-            new = Reading(old.index, model=old.model, memory_total=old.memory_total)
+            new = Reading(
+                old.index, model=old.model, memory_total=old.memory_total, unready=old.unready
+            )
         else:
             # Several devices can be slots of one shared GPU.
             _check(condition, new, [h for d, h in slots if h and matched[d.name] is new])
@@ -61,7 +62,7 @@ def apply(s: AgentState, readings: Sequence[Reading], now: Now) -> None:
 
 
 def _check(condition: Condition, reading: Reading, holders: Sequence[Executor]) -> None:
-    error = reading.error or f"it is divided into MIG slices{_STALE}" * reading.is_sliced
+    error = reading.error or "it is divided into MIG slices" * reading.is_sliced
     # No event ends an Xid error, but a GPU that has become usable again must have been reset.
     has_recovered = condition.error and not error
     condition.xid = reading.xid or ("" if has_recovered else condition.xid)

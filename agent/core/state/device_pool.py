@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict, deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -19,7 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 # The maximum number of devices of one resource, such as `gpus`.
 MAX_DEVICES: Final = 256
-UNLISTED: Final = "no CDI file describes it"
+UNLISTED: Final = "neither its driver nor a CDI file lists it"
 NVIDIA: Final = "nvidia.com/gpu"
 # nvidia-ctk names GPUs 0 or gpu0, and slices 0:1 or mig0:1.
 _INDEX: Final = re.compile(r"(?:gpu|mig)?(\d+(:\d+)?)")
@@ -57,6 +57,8 @@ class Device:
     # this device.
     shared: Edits = NO_EDITS
     own: Edits = NO_EDITS
+    # Why only tasks without an image can use the device, or "".
+    image_problem: str = ""
 
     @property
     def aliases(self) -> list[str]:
@@ -67,7 +69,7 @@ class Device:
     @property
     def index(self) -> str:
         """The device's index on the host, if one of its IDs tells the index."""
-        return next((match[1] for match in map(_INDEX.fullmatch, self.ids) if match), "")
+        return index_in(self.ids)
 
     @property
     def is_slice(self) -> bool:
@@ -86,6 +88,11 @@ class Inventory(NamedTuple):
 
 def id_of(name: str) -> str:
     return name.partition("=")[2]
+
+
+def index_in(ids: Iterable[str]) -> str:
+    """Return the index on the host that one of a device's IDs tells, or ""."""
+    return next((match[1] for match in map(_INDEX.fullmatch, ids) if match), "")
 
 
 def is_uuid(device_id: str) -> bool:
@@ -159,6 +166,8 @@ class DevicePool:
             return "", device.problem
         if error := condition.error or condition.xid:
             return "hardware", f"hardware error: {error}"
+        if condition.reading.unready:
+            return "driver", condition.reading.unready
         if (process := condition.outsider) is not None:
             user = f" of {process.user}" * bool(process.user)
             return "outside", f"used outside the cluster by process {process.pid}{user}"

@@ -32,6 +32,7 @@ class Reading:
         was_busy: Whether the GPU was busy at some time since the previous reading.
         error: Why the GPU is unusable now.
         xid: A fatal event since the previous reading.
+        unready: Why CUDA cannot start now, although the GPU is not at fault.
     """
 
     index: str = ""
@@ -46,6 +47,7 @@ class Reading:
     processes: tuple[GpuProcess, ...] = ()
     error: str = ""
     xid: str = ""
+    unready: str = ""
 
 
 class Failure(NamedTuple):

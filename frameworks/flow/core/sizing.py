@@ -27,5 +27,5 @@ def resolved(job: dict[str, Any], agents: Collection[CellAgent]) -> dict[str, An
         }
         job["hosts"] = sorted(h for h in hosts if not named or named.intersection(agent_names(h)))
         if not job["hosts"]:
-            raise InvalidValue("gpus", given, "no agent that the job may use has such GPUs")
+            raise InvalidValue("gpus", given, "no agent that the job may use has only such GPUs")
     return job

@@ -50,7 +50,7 @@ class Agent:
         if gpus.is_profile(model):
             return name if (name := gpus.slice_resource(model)) in self.total else None
         own = self.attributes.get(gpus.MODEL_ATTRIBUTE, "")
-        return "gpus" if own and gpus.has_model(own, model) else None
+        return "gpus" if own and gpus.includes_model(own, model) else None
 
 
 @dataclass

@@ -65,7 +65,7 @@ AGENTS: Final = {
     "agent_problem{agent,hostname,check}": "1 for each failing health check of a connected agent",
     "agent_devices_missing{agent,hostname,resource}": "Missing devices of a connected agent",
     "agent_devices_withheld{agent,hostname,resource,cause}": (
-        "Devices that new tasks do not get; the cause is operator, hardware, failures or outside"
+        "Devices that new tasks do not get, by cause: operator, hardware, driver, failures, outside"
     ),
     "agent_down{agent,hostname,state}": (
         "1 for each agent that is expected, unreachable or disconnected, unless it is deactivated"

@@ -14,6 +14,7 @@ from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_devices import MEASURED
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE, device_model, is_mixed
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
@@ -33,8 +34,24 @@ def record(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice]) -> bool
     agent.devices = tuple(
         _parse(d) for d in reported[:MAX_DEVICES] if d.resource in agent.total.plain.scalars
     )
+    if (models := _gpu_models(agent)) != agent.gpu_models:
+        agent.gpu_models = models
+        c.ledger.touch(agent.agent_id)
     counts = Counter(each.resource for each in agent.devices if each.withheld)
     return c.ledger.withhold(agent.agent_id, {name: n * MILLI for name, n in counts.items()})
+
+
+def _gpu_models(agent: Agent) -> pb.GpuModels | None:
+    if not is_mixed(agent.host.value_of(MODEL_ATTRIBUTE) or ""):
+        return None
+    total: Counter[str] = Counter()
+    free: Counter[str] = Counter()
+    for gpu in (each for each in agent.devices if each.resource == "gpus"):
+        name = device_model(gpu.model, is_slice=":" in gpu.position)
+        total[name] += 1
+        free[name] += not (gpu.assigned or gpu.problem)
+    models = (pb.GpuModels.Model(name=n, total=count, free=free[n]) for n, count in total.items())
+    return pb.GpuModels(models=models)
 
 
 def _parse(device: pb.AgentDevice) -> Device:

@@ -131,7 +131,9 @@ def _encode(c: Cluster, framework: Framework, agent: Agent, offer: Offer) -> byt
 
 
 def _optional_fields(c: Cluster, framework: Framework, agent: Agent, offer: Offer) -> pb.Offer:
-    message = pb.Offer(busy_since=c.busy_since(framework, agent.agent_id))
+    message = pb.Offer(
+        busy_since=c.busy_since(framework, agent.agent_id), gpu_models=agent.gpu_models
+    )
     for framework_id, executor_id in sorted(agent.executors):
         if framework_id == offer.framework_id:
             message.executor_ids.add(value=executor_id)

@@ -633,6 +633,8 @@ class Agent:
     # The messages of the agent's failing health checks, by check name.
     problems: dict[str, str] = field(default_factory=dict)
     devices: tuple[Device, ...] = ()
+    # Set only if the agent has GPUs of several models.
+    gpu_models: pb.GpuModels | None = None
     # Whether the agent slows a task on PAUSE_TASK.
     can_lend: bool = False
     forwards_services: bool = False

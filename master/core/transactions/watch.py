@@ -311,6 +311,8 @@ def _add_rows(
     for agent_id in agent_ids if framework.is_gpu_capable else ():
         if (since := c.busy_since(framework, agent_id)) is not None:
             update.busy_since[agent_id] = since
+        if (models := c.agents[agent_id].gpu_models) is not None:
+            update.gpu_models[agent_id].CopyFrom(models)
     if not watcher.tasks:
         return
     resources = []

@@ -20,6 +20,7 @@ from mesos_py import (
     TaskStatus,
     resources_of,
 )
+from mesos_py.model.gpu_models import supply_of
 from mesos_py.pools.core.demand import WAITING
 from mesos_py.pools.core.pool import Member, Phase, Pool, PoolRules, held_needs
 from mesos_py.resources.gpus import GpuRequest
@@ -236,7 +237,8 @@ class ExecutorPool:
         missing = self._pool.missing(max(self._launch_target(now_s), self._retry_target()), now_s)
         if self._retry_target() > self._pool.rules.max_size:
             commands.leaving = [member.task_id for member in self._pool][-1:]
-        available = {name: _usable_resources(offer) for name, offer in self._offers.items()}
+        model = self.shape.gpu_request.model
+        available = {name: _usable_resources(offer, model) for name, offer in self._offers.items()}
         while missing > 0 and (offer := self._choose_offer(available, now_s)) is not None:
             taken = self._take(available[offer.id.value])
             assert taken is not None
@@ -360,11 +362,19 @@ class ExecutorPool:
         return LaunchExecutor(executor_id, offer, resources)
 
 
-def _usable_resources(offer: Offer) -> Resources:
-    """Return an offer's resources, or none if it is limited to short tasks or invalid."""
+def _usable_resources(offer: Offer, gpu_model: str) -> Resources:
+    """Return an offer's resources without the GPUs of other models.
+
+    Returns none if the offer is limited to short tasks or invalid.
+    """
     if offer.HasField("max_task_duration"):
         return Resources()
     try:
-        return resources_of(offer)
+        offered = resources_of(offer)
     except InvalidResources:
         return Resources()
+    if not (gpu_model and offer.HasField("gpu_models")):
+        return offered
+    others = offered.plain.scalar("gpus") - supply_of(offer.gpu_models, gpu_model).free
+    unwanted = take_any(offered, Resources.of(gpus=others)) if others > 0 else None
+    return offered if unwanted is None else offered - unwanted

@@ -21,7 +21,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from frameworks.jobs.core.control import attempts, returns, rights, runs, tasks, trails
-from frameworks.jobs.core.placement import demand, gangs, homes, members, unfit, volumes
+from frameworks.jobs.core.placement import demand, gangs, gpu_models, homes, members, unfit, volumes
 from frameworks.jobs.core.placement.placer import Claim, Placer
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework
@@ -33,7 +33,6 @@ from mesos_py.base.human_units import format_duration
 from mesos_py.cell.refusals import AGAIN_S
 from mesos_py.cell.view import CellAgent
 from mesos_py.resources import Resources
-from mesos_py.resources.gpus import MODEL_ATTRIBUTE
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.avoidance import REVIEW_S
@@ -176,6 +175,7 @@ def _commit(s: State, job: Job, want: Want, framework: Framework, scopes: list[_
     assert link is not None
     assert room is not None
     transaction, template = link.commits.begin(room.view, job.name), tasks.template_for(job, want)
+    gpu_models.add_labels(s, room, want.version.spec.task, template)
     env_bytes = sum(len(k) + len(v.encode()) for k, v in want.version.spec.task.env.items())
     claim_bytes = template.ByteSize() + env_bytes + _CLAIM_OVERHEAD_BYTES
     limit = min(job.pace.window, room.view.max_claims, MAX_COMMIT_BYTES // claim_bytes)
@@ -248,7 +248,8 @@ def _commit_gang(
             launched[-1].failures, launched[-1].losses = retry.failures, retry.losses
     transaction = link.commits.begin(room.view, job.name)
     transaction.message.gang = True
-    infos = _gang_tasks(tasks.template_for(job, want), version, run, launched, plan)
+    gpu_models.add_labels(s, room, version.spec.task, template := tasks.template_for(job, want))
+    infos = _gang_tasks(template, version, run, launched, plan)
     for attempt, info, (_, claim) in zip(launched, infos, plan.members, strict=True):
         trails.add_sources(s, job, attempt, info)
         transaction.message.claims.add(task=info, operations=claim.operations)
@@ -333,7 +334,7 @@ def _new_attempt(
     )
     attempt.confirmed = True
     if run is not None and version.account.gpus:
-        attempt.gpu_model = room.attributes(agent).get(MODEL_ATTRIBUTE, "")
+        attempt.gpu_model = gpu_models.model_at(room, version.spec.task, agent)
     if run is not None and (submission := run.submission) and submission.is_attached:
         attempt.warning = _maintenance_warning(s, version, agent)
         if submission.framework_id != framework.id:

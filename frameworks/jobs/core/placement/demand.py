@@ -314,7 +314,7 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
         # Otherwise the master might set resources aside on an agent where a second instance cannot
         # run.
         is_single = task.rules.max_per or task.fixed_ports
-        if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
+        if agents := {a.id for a in placer.agents_for(slot) if placer.may_book(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)
             if task.is_pinned:
                 need = replace(need, resources=placer.size_of(slot))
@@ -329,7 +329,7 @@ def _gang_need(s: State, job: Job, want: Want, placer: Placer, room: Room) -> It
         # valid placement.
         if counts := gangs.plan(s, job, want.version, room.idle()).counts:
             yield _restricted(replace(need, per_agent=max(counts.values())), counts, room)
-    elif agents := {a.id for a in room.view if not placer.mismatch(a, want.slots[-1])}:
+    elif agents := {a.id for a in room.view if placer.may_book(a, want.slots[-1])}:
         yield _restricted(need, agents, room)
 
 

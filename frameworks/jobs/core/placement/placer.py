@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
-from frameworks.jobs.core.placement import provisioning, volumes
+from frameworks.jobs.core.placement import gpu_models, provisioning, volumes
 from frameworks.jobs.core.placement.homes import Homes
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Version, Want
@@ -154,6 +154,8 @@ class Placer:
     def slots(self, agent: CellAgent) -> int:
         """Return how many more instances fit on an agent, ignoring ports and placement rules."""
         slots = self._room.slots(agent, self._task.size)
+        if (of_model := gpu_models.slots(self._room, self._task, agent)) is not None:
+            slots = min(slots, of_model)
         if (gang := self._task.gang) and gang.per_agent:
             slots = min(slots, gang.per_agent - self._placed[agent.id])
         return slots if self._allowed is None else min(slots, self._allowed[agent.id])
@@ -231,6 +233,8 @@ class Placer:
         if (unfit := self._job.unfit.get(agent.id)) and unfit.is_avoided:
             return unfit.cause
         if rules := self._task.rules:
+            if reason := gpu_models.too_few(self._room, self._task, agent):
+                return reason
             attributes = self._room.attributes(agent)
             for key, limit in rules.max_per.items():
                 if self._present[key, attributes[key]] >= limit:
@@ -238,6 +242,11 @@ class Placer:
         if (gang := self._task.gang) and 0 < gang.per_agent <= self._placed[agent.id]:
             return f"gang.per_agent = {gang.per_agent} is reached"
         return _excluded(agent, slot) or self._lacks_port_or_volume(agent, slot)
+
+    def may_book(self, agent: CellAgent, slot: Slot) -> bool:
+        """Return whether the master should set resources aside for an instance on an agent."""
+        room, task = self._room, self._task
+        return not (self.mismatch(agent, slot) or gpu_models.would_idle(room, task, agent))
 
     def explain(self, slot: Slot) -> str:
         """Return why an instance fits on no agent, or "" if some agent can take it."""
@@ -288,6 +297,8 @@ class Placer:
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
                 return f"no room for {amount} beyond {kept}"
             return f"too small to ever fit {amount}" if too_small else f"no room for {amount}"
+        if gpu_models.slots(self._room, self._task, agent) == 0:
+            return f"too few of its {self._task.rules.gpu_model} GPUs are free"
         if (
             size != self._task.size
             and provisioning.plan(self._version, slot.instance, self._room.free(agent)) is None

@@ -13,7 +13,7 @@ from mesos_py.config import fields
 from mesos_py.constraints import HOSTNAME, REGION, ZONE, compile_pattern
 from mesos_py.errors import InvalidValue, shown
 from mesos_py.http import json_models
-from mesos_py.resources.gpus import MODEL_ATTRIBUTE, has_model
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE, includes_model
 from mesos_py.v1.types_pb2 import AgentInfo
 
 MAX_RULES: Final = 16
@@ -33,7 +33,7 @@ class Rules:
 
     def mismatch(self, attributes: Mapping[str, str]) -> str:
         """Return the rule that an agent's attributes violate, or an empty string."""
-        if self.gpu_model and not has_model(
+        if self.gpu_model and not includes_model(
             own := attributes.get(MODEL_ATTRIBUTE, ""), self.gpu_model
         ):
             return f"the GPU model is {own or 'unknown'}, not {self.gpu_model}"

@@ -36,6 +36,7 @@ class Room:
         self, view: CellView, role: str, commits: Iterable[OpenCommit], previous: Room | None
     ) -> None:
         self.view, self.role = view, role
+        self.is_idle = False
         self._free: dict[str, Resources] = {}
         self._fitting: dict[Resources, list[CellAgent]] = {}
         self._attributes: dict[str, tuple[AgentInfo, Mapping[str, str]]] = {}
@@ -50,13 +51,14 @@ class Room:
     def copy(self, agents: Iterable[CellAgent] | None = None) -> Room:
         """Return a copy for trial placements. With `agents`, the copy covers only those agents."""
         other = Room(self.view, self.role, (), self)
+        other.is_idle = self.is_idle
         other._free = dict(self._free) if agents is None else {a.id: self.free(a) for a in agents}
         return other
 
     def idle(self) -> Room:
         """Return a copy in which the agents run no tasks."""
         other = Room(self.view, self.role, (), self)
-        other._free = {a.id: self.total(a) for a in self.view}
+        other._free, other.is_idle = {a.id: self.total(a) for a in self.view}, True
         return other
 
     def suits_system_jobs(self, agent: CellAgent) -> bool:
@@ -94,6 +96,11 @@ class Room:
         if found is None:
             found = self._free[agent.id] = for_role(agent.free, self.role, refines=True)
         return found
+
+    def change(self, agent: CellAgent, name: str) -> float:
+        """Return how much `release` has added to a scalar, minus what `take` has subtracted."""
+        start = self.total(agent) if self.is_idle else for_role(agent.free, self.role, refines=True)
+        return usable(self.free(agent)).scalar(name) - usable(start).scalar(name)
 
     def take(self, agent: CellAgent, resources: Resources) -> None:
         """Subtract `resources` from an agent's free resources."""

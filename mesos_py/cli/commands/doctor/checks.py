@@ -182,7 +182,7 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
             yield "health", Verdict(OK, "reports no failing check")
         for device in record.devices:
             if device.problem:
-                fix = "Restore the device and its driver, or regenerate the agent's CDI file."
+                fix = "Restore the device and its driver."
                 if device.cause:
                     fix = (
                         "Remove the cause. `mesos-py reactivate HOST --gpu N` forgets past causes."

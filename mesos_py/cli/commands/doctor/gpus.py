@@ -30,6 +30,7 @@ from mesos_py.version import VERSION
 # Long enough for two readings at the agent's default interval.
 BUSY_S: Final = 11
 _NVML_TIMEOUT_S: Final = 30.0
+_FAULTS: Final = ("hardware", "driver", "failures")
 _PARALLEL_AGENTS: Final = 8
 _REPORT: Final = "If CUDA works outside the cluster, attach this output to a bug report."
 
@@ -54,10 +55,11 @@ def check_driver() -> Iterator[Finding]:
     yield Finding("gpu-driver", HERE, OK, f"driver {reading['driver']} ({versions})")
     for gpu in reading["gpus"]:
         names = "model", "uuid", "minor", "memory_total", "memory_used", "utilization"
-        facts = [gpu["error"], *(f"{name}={gpu.get(name)}" for name in names)]
+        problem = gpu["error"] or gpu["unready"]
+        facts = [problem, *(f"{name}={gpu.get(name)}" for name in names)]
         facts.append(f"processes={len(gpu.get('processes', ()))}")
         facts += (f"{call}: {why}" for call, why in gpu.get("failures", {}).items())
-        status, text = PROBLEM if gpu["error"] else OK, "; ".join(filter(None, facts))
+        status, text = PROBLEM if problem else OK, "; ".join(filter(None, facts))
         yield Finding("gpu-driver", f"{HERE}, GPU {gpu['index']}", status, text)
 
 
@@ -94,7 +96,7 @@ def _check_agent(client: OperatorClient, master: str, agent: Record) -> Iterator
                 yield from (Finding(check, subject, *verdict) for check, verdict in verdicts)
             else:
                 why = each.problem or "it is in use" * each.assigned or failure
-                status = PROBLEM if each.cause in ("hardware", "failures") else SKIPPED
+                status = PROBLEM if each.cause in _FAULTS else SKIPPED
                 yield Finding("gpu-cuda", subject, status, why or "no test task got this GPU")
 
 
@@ -135,7 +137,7 @@ def judge(probe: Mapping[str, Any], used: TotalUsage) -> Iterator[tuple[str, Ver
     is_wrong = is_other or probe["visible"] != 1
     yield "gpu-cuda", Verdict(PROBLEM, text, _REPORT) if is_wrong else Verdict(OK, text)
     text = f"without that variable, the task can use {probe['reachable']} GPU(s)"
-    fix = "Give the agent a CDI kind in --devices, and --isolation cgroups."
+    fix = "Give the agent --devices gpus=nvidia.com/gpu and --isolation cgroups."
     yield (
         "gpu-isolation",
         Verdict(WARNING, text, fix) if probe["reachable"] > 1 else Verdict(OK, text),

@@ -12,7 +12,7 @@ gpus() {
     echo "$names"
 }
 tools() {
-    for tool in tar gzip java nvidia-ctk; do
+    for tool in tar gzip java; do
         if command -v $tool >/dev/null; then echo $tool; fi
     done
 }
@@ -27,7 +27,6 @@ fact free_mb df --output=avail -m /opt "$releases"
 fact releases ls "$releases"
 fact tools tools
 fact gpus gpus
-fact cdi grep -rlE 'kind"?: *"?nvidia.com/gpu' /etc/cdi /var/run/cdi
 fact zookeeper ls "${zookeeper:-/nonexistent}/lib"
 fact master.joined ls /etc/mesos-py/master/join.token
 fact agent.joined ls /etc/mesos-py/agent/cert.pem

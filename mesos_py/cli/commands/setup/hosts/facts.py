@@ -16,7 +16,7 @@ from mesos_py.cli.commands.setup.service import MANUAL
 from mesos_py.config import textfiles
 
 KINDS: Final = ("master", "agent")
-CDI_DEVICES: Final = "devices=gpus=nvidia.com/gpu"
+_NVIDIA_DEVICES: Final = "devices=gpus=nvidia.com/gpu"
 _NEEDED_MB: Final = 1024
 _MAX_CLOCK_ERROR_S: Final = 300
 
@@ -85,29 +85,19 @@ class Facts:
         return [] if self["gpus"] == "failed" else self["gpus"].splitlines()
 
     def gpu_flags(self, assignments: Sequence[str]) -> list[str]:
-        """Return the flags that offer a new agent's GPUs, unless the operator has chosen others."""
-        given = dict(each.split("=", 1) for each in assignments)
-        if not self.gpus or self.settings("agent") or "devices" in given:
-            return []
-        if self["cdi"] or "nvidia-ctk" in self["tools"]:
-            return [CDI_DEVICES]
-        if "gpus" in (resources := given.get("resources", "")):
-            return ["devices=gpus"]
-        return ["devices=gpus", f"resources=gpus:{len(self.gpus)};{resources}".rstrip(";")]
+        """Return the flags that offer an agent's GPUs, unless the operator has chosen others."""
+        given = [*self.settings("agent"), *(each.partition("=")[0] for each in assignments)]
+        return [_NVIDIA_DEVICES] if self.gpus and "devices" not in given else []
 
     def describe_gpus(self) -> str:
         models = ", ".join(f"{count} x {name}" for name, count in Counter(self.gpus).items())
         return models or ("GPUs unknown" if self["gpus"] else "no GPUs")
 
-    def gpu_warning(self, assignments: Sequence[str]) -> str:
-        """Return why the agent will not offer or isolate the host's GPUs, or ""."""
-        flags = self.gpu_flags(assignments)
+    def gpu_warning(self) -> str:
+        """Return why the host's GPUs could not be detected, or ""."""
         if self["gpus"] and not self.gpus:
-            return "nvidia-smi fails, so no GPU was detected"
-        if flags and CDI_DEVICES not in flags:
-            return "without NVIDIA's Container Toolkit, tasks can open each other's GPUs"
-        names = [*self.settings("agent"), *(each.split("=")[0] for each in (*assignments, *flags))]
-        return "the agent does not assign its GPUs" if self.gpus and "devices" not in names else ""
+            return "nvidia-smi fails, so no GPU was detected; repeat this command once it works"
+        return ""
 
 
 def _certificates(pem: str) -> set[str]:

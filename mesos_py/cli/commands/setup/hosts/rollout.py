@@ -12,7 +12,7 @@ import click
 
 from mesos_py.cli.commands.setup.hosts import release
 from mesos_py.cli.commands.setup.hosts.admin import Admin
-from mesos_py.cli.commands.setup.hosts.facts import CDI_DEVICES, KINDS
+from mesos_py.cli.commands.setup.hosts.facts import KINDS
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
 from mesos_py.cli.commands.setup.hosts.rollback import Rollback, undo_migration
 from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Target, report
@@ -188,10 +188,6 @@ class Rollout:
                 # A recorded host that has lost its certificate was reinstalled.
                 token = cluster.agent_token(
                     _TOKEN_LIFETIME, may_replace=bool(entry.release), hosts=[name]
-                )
-            if CDI_DEVICES in flags and not facts["cdi"]:
-                target.ssh.run_as_root(
-                    "nvidia-ctk", "cdi", "generate", "--output=/etc/cdi/nvidia.yaml"
                 )
         options += [f"--set={each}" for each in flags] + ["--join=-"] * bool(token)
         command = (self._release.program, "setup", kind, f"--wait={request.wait_s:f}s", *options)
