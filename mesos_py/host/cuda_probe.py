@@ -117,6 +117,8 @@ def main(seconds: float) -> None:
 
 
 if __name__ == "__main__":
+    # Do not connect to an MPS daemon, which would make its users wait for the test.
+    os.environ["CUDA_MPS_PIPE_DIRECTORY"] = "/dev/null"
     if sys.argv[1].startswith("["):
         sys.stdout.write(why_unusable(*json.loads(sys.argv[1])))
     elif sys.argv[1] == "start":

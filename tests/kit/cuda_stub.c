@@ -1,5 +1,6 @@
 // A stand-in for libcuda.so.1. Like CUDA, it numbers the GPUs whose nodes it may open, and then
 // applies a CUDA_VISIBLE_DEVICES of one index. NODES is the path of FakeDevices' nodes, with a %d.
+// If the file $NVML_STUB_DIR/all.cuda exists, cuInit fails with the code in it.
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,6 +13,10 @@ static int gpus[16], count, pattern;
 
 int cuInit(unsigned flags) {
   char path[4096], *visible = getenv("CUDA_VISIBLE_DEVICES");
+  snprintf(path, sizeof path, "%s/all.cuda", getenv("NVML_STUB_DIR") ?: "");
+  FILE *file = fopen(path, "r");
+  int code;
+  if (file && fscanf(file, "%d", &code) == 1) return code;
   for (int gpu = 0, index = 0; gpu < 16; gpu++) {
     snprintf(path, sizeof path, NODES, gpu);
     if (open(path, O_RDONLY) < 0 && errno == ENXIO && (!visible || index++ == atoi(visible))) gpus[count++] = gpu;

@@ -78,6 +78,13 @@ class GpuWorld(SubmissionWorld):
         self.shell.core.state.size_bounds = size_bounds(self.core.cluster)
         return host
 
+    def add_mixed_host(self, *models):
+        """Add a host whose GPUs have these models."""
+        host = self.add_gpu_host(len(models), gpu_model="+".join(sorted(set(models))))
+        host.overrides = {n: {"model": each} for n, each in enumerate(models)}
+        self.run_for(INTERVAL_S)
+        return host
+
     def gpus(self, caller=UNRESTRICTED):
         """Return `Queue.gpus`."""
         c = self.core.cluster

@@ -10,8 +10,10 @@
 import subprocess
 from pathlib import Path
 
+from tests.kit.devices import CONTROL_MINOR
+
 A100 = "NVIDIA A100-SXM4-80GB"
-NO_PERMISSION, DRIVER_NOT_LOADED, GPU_IS_LOST, UNKNOWN = 4, 9, 15, 999
+NO_PERMISSION, DRIVER_NOT_LOADED, GPU_IS_LOST, VERSION_MISMATCH, UNKNOWN = 4, 9, 15, 18, 999
 
 
 class StubNvml:
@@ -32,6 +34,20 @@ class StubNvml:
     def add_cuda(self, gpus):
         """Build a stub of libcuda.so.1 for the nodes of a `FakeDevices`, in the same directory."""
         self._build("cuda_stub.c", "libcuda.so.1", f'-DNODES="{gpus.directory}/node%d"')
+
+    def install_on(self, lab, host):
+        """Make this the driver of a host in a `Lab`. The stub must be in the host's /nvml.
+
+        As NVIDIA's driver does, the host then creates /dev/nvidiaN at each boot, here from the
+        nodes of a `FakeDevices` in its /gpus.
+        """
+        count = int((self.directory / "all.count").read_text())
+        nodes = {str(n): n for n in range(count)} | {"ctl": CONTROL_MINOR, "-uvm": CONTROL_MINOR}
+        lines = ["[Service]", "Environment=NVML_STUB_DIR=/nvml LD_LIBRARY_PATH=/nvml"]
+        lines += (f"ExecStartPre=ln -sf /gpus/node{n} /dev/nvidia{k}" for k, n in nodes.items())
+        lab.write(host, "etc/systemd/system/mesos-py-agent.service.d/stub.conf", "\n".join(lines))
+        model = (self.directory / "0.model").read_text()
+        lab.write(host, "local/bin/nvidia-smi", "#!/bin/sh\n" + f"echo {model}\n" * count, 0o755)
 
     def set(self, gpu, **values):
         """Change the values of a GPU, or of "all". None makes a value unsupported."""

@@ -25,6 +25,7 @@ typedef struct {
   int valueType, nvmlReturn;
   union { unsigned uiVal; u64 ullVal; } value;
 } nvmlFieldValue_t;
+typedef struct { unsigned char clusterUuid[16]; int status; unsigned cliqueId; unsigned char state; } nvmlGpuFabricInfo_t;
 #endif
 
 enum { OK, NOT_SUPPORTED = 3, NOT_FOUND = 6, INSUFFICIENT_SIZE = 7, TIMEOUT = 10, VERSION_MISMATCH = 25 };
@@ -143,6 +144,17 @@ nvmlReturn_t PROCESSES(Compute)(nvmlDevice_t d, unsigned *count, nvmlProcessInfo
 
 nvmlReturn_t PROCESSES(Graphics)(nvmlDevice_t d, unsigned *count, nvmlProcessInfo_t *list) {
   return processes(d, "graphics", count, list);
+}
+
+nvmlReturn_t PROCESSES(MPSCompute)(nvmlDevice_t d, unsigned *count, nvmlProcessInfo_t *list) {
+  return processes(d, "mps", count, list);
+}
+
+nvmlReturn_t nvmlDeviceGetGpuFabricInfo(nvmlDevice_t d, nvmlGpuFabricInfo_t *info) {
+  unsigned state;
+  TRY(number(d, "fabric", &state));
+  *info = (nvmlGpuFabricInfo_t){.state = state};
+  return OK;
 }
 
 nvmlReturn_t nvmlDeviceGetRetiredPagesPendingStatus(nvmlDevice_t d, nvmlEnableState_t *pending) {

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from pathlib import PurePosixPath
+from typing import Final
 
 from agent.containers.docker.request import CreateRequest, MountPoint
 from agent.containers.docker.settings import Dockerd
 from agent.core.state.device_edits import Edits
 from agent.core.state.effects import ContainerSpec
 from mesos_py.errors import InvalidValue
+
+_RDMA: Final = "/dev/infiniband"
 
 
 def reads_cdi(dockerd: Dockerd, edits: Edits) -> bool:
@@ -29,6 +32,20 @@ def apply(request: CreateRequest, spec: ContainerSpec, dockerd: Dockerd) -> None
         _apply_edits(request, spec.device_edits)
     elif spec.devices:
         request.host["device_requests"] = [{"Driver": "cdi", "DeviceIDs": list(spec.devices)}]
+
+
+def require_rdma_access(request: CreateRequest, spec: ContainerSpec) -> None:
+    """Raise InvalidValue if a volume shows RDMA adapters that the container could not open.
+
+    NCCL and MPI would silently use the slower TCP instead.
+    """
+    granted = (*request.host.get("devices", ()), *spec.device_edits.nodes)
+    if request.host.get("privileged") or any(_RDMA in str(each) for each in granted):
+        return
+    for number, volume in enumerate(spec.container.volumes if spec.container else ()):
+        if volume.host_path.startswith(_RDMA):
+            reason = "gives no access to devices under Docker; use `--containerizer runc`"
+            raise InvalidValue(f"container.volumes[{number}].host_path", volume.host_path, reason)
 
 
 def _apply_edits(request: CreateRequest, edits: Edits) -> None:

@@ -119,6 +119,7 @@ def create_request(
         names = hosts_file.unlisted(hosts_file.of_host(), names)
         request.host["extra_hosts"] = names | request.host.get("extra_hosts", {})
     devices.apply(request, spec, dockerd)
+    devices.require_rdma_access(request, spec)
     _bound_pids(request, settings)
     if confined:
         _confine(request, info, host)

@@ -1,5 +1,6 @@
 """nvidia-ml-py in the agent's child process, against a stub of NVIDIA's library."""
 
+import asyncio
 import json
 import os
 import shutil
@@ -63,6 +64,8 @@ async def test_reading_has_the_model_use_memory_and_computing_processes(nvml, mo
         ({"error": stub.UNKNOWN}, "the driver cannot reach it"),
         ({"error": stub.NO_PERMISSION}, ""),
         ({"recovery": 2}, "its host needs a reboot"),
+        ({"recovery": 6}, "it needs a reset"),
+        ({"recovery": 7}, "its host needs a reboot"),
         ({"retiring": 1}, "it needs a reboot to retire faulty memory"),
         ({"remap_failed": 1}, "it could not remap faulty memory"),
         ({"remap_failed": 0, "recovery": 0, "retiring": 0}, ""),
@@ -72,6 +75,44 @@ async def test_error_of_one_gpu_leaves_the_other_measured(nvml, monitor, values,
     nvml.set(0, **values)
     first, second = await read_until(monitor)
     assert (first.error, second.error, second.utilization) == (error, "", 0)
+
+
+async def test_desktop_daemon_is_no_user_of_a_gpu_but_a_client_of_mps_is(nvml, monitor, tmp_path):
+    (program := tmp_path / "gnome-remote-desktop-daemon").symlink_to(shutil.which("cat"))
+    daemon = await asyncio.create_subprocess_exec(program, stdin=asyncio.subprocess.PIPE)
+    nvml.set(0, compute={daemon.pid: 157})
+    nvml.set(1, mps={os.getpid(): 300})
+    readings = await read_until(monitor)
+    await daemon.communicate(b"")
+    assert [[p.pid for p in each.processes] for each in readings] == [[], [os.getpid()]]
+
+
+async def test_gpu_with_unified_memory_reports_what_its_processes_use(nvml, monitor):
+    nvml.set(0, total_mb=None, compute={os.getpid(): 700, os.getppid(): 300})
+    first, _ = await read_until(monitor)
+    assert (first.memory_total, first.memory_used) == (None, 1000 << 20)
+
+
+@pytest.mark.parametrize(
+    ("values", "text"),
+    [({"cuda": 802}, "Fabric Manager"), ({"cuda": 803}, "reboot"), ({"cuda": 804}, "reboot")],
+)
+async def test_gpus_are_unready_until_cuda_can_start(nvml, monitor, tmp_path, values, text):
+    nvml.add_cuda(SimpleNamespace(directory=tmp_path))
+    nvml.set("all", **values)
+    await monitor.update()
+    assert all(each.unready for each in monitor.readings)
+    await read_until(monitor, lambda found: all(text in each.unready for each in found))
+    nvml.set("all", cuda=None)
+    await read_until(monitor, lambda found: [each.unready for each in found] == ["", ""])
+
+
+async def test_gpu_is_unready_while_its_fabric_is_pending_on_a_host_without_cuda(nvml, monitor):
+    (nvml.directory / "libcuda.so.1").write_text("not a library")
+    nvml.set(0, fabric=2)
+    nvml.set(1, fabric=3)
+    first, _ = await read_until(monitor, lambda found: not found[1].unready)
+    assert "Fabric Manager" in first.unready
 
 
 async def test_only_xids_that_programs_cannot_cause_are_errors(nvml, monitor):
@@ -134,12 +175,11 @@ async def test_slices_count_as_gpus_only_if_declared_so_or_under_older_tasks(nvm
 async def test_missing_uvm_node_is_created_with_nvidia_modprobe(nvml, tmp_path, monkeypatch):
     tool, node = tmp_path / "nvidia-modprobe", tmp_path / "nvidia-uvm"
     tool.write_text(f'#!/bin/sh\n[ "$*" = "-u -c=0" ] && ln -s /dev/null {node}\n')
-    tool.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    manager = await opened(tmp_path, deviceNodes=[{"path": str(node)}])
-    assert manager.scan().devices[0].problem
-    await nvidia.create_nodes(manager.scan())
-    assert not manager.scan().devices[0].problem
+    for mode, is_missing in ((0o644, True), (0o755, False)):
+        tool.chmod(mode)
+        manager = await opened(tmp_path, deviceNodes=[{"path": str(node)}])
+        assert bool(manager.scan().devices[0].problem) == is_missing
 
 
 async def test_xid_error_outlasts_the_agent_until_a_reboot_or_reactivation(nvml, tmp_path):

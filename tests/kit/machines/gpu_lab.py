@@ -12,7 +12,7 @@ import sys
 from tests.kit.devices import FakeDevices
 from tests.kit.lab import JUPYTER
 from tests.kit.machines import lab
-from tests.kit.nvml import A100, StubNvml
+from tests.kit.nvml import StubNvml
 
 NEEDS = (*lab.NEEDS, "gcc", "nft", "rsync", "curl")
 GPUS = 2
@@ -48,14 +48,11 @@ class GpuLab(lab.Lab):
         root = self[name].root
         gpus, self.nvml[name] = FakeDevices(root / "gpus", GPUS), StubNvml(root / "nvml", GPUS)
         self.probe = gpus.probe.replace(str(root), "")
-        self.write(name, "etc/cdi/nvidia.json", json.dumps(gpus.spec()).replace(str(root), ""))
-        self.write(
-            name,
-            "etc/systemd/system/mesos-py-agent.service.d/stub.conf",
-            "[Service]\nEnvironment=NVML_STUB_DIR=/nvml LD_LIBRARY_PATH=/nvml\n",
-        )
+        self.nvml[name].install_on(self, name)
+        # Only the first server has NVIDIA's Container Toolkit.
+        if name == self._servers[0]:
+            self.write(name, "etc/cdi/nvidia.json", json.dumps(gpus.spec()).replace(str(root), ""))
         for program, script in {
-            "nvidia-smi": f"echo {A100}\n" * GPUS,
             "jupyter": 'shift; exec /jupyter/bin/python -m jupyterlab "$@" '
             "--LabApp.news_url=None --LabApp.extension_manager=readonly",
             "tensorboard": 'exec /tensorboard/bin/python -m tensorboard.main "$@"',

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.needs("root", "gcc")
 
 
 class Server:
-    """A host with four GPUs, whose CDI file leaves out GPU 0 and lists one slice of GPU 3."""
+    """A host with four GPUs, of which GPU 0 is excluded and GPU 3 has one slice."""
 
     def __init__(self, cluster, directory, monkeypatch):
         self.cluster = cluster
@@ -29,12 +29,13 @@ class Server:
         self.nvml.add_cuda(self.gpus)
         self.nvml.slice(3, "1g.10gb")
         spec = self.gpus.spec()
-        spec["devices"] = [*spec["devices"][2:6], spec["devices"][6] | {"name": "MIG-3-0"}]
+        spec["devices"] = [*spec["devices"][:6], spec["devices"][6] | {"name": "MIG-3-0"}]
         spec["containerEdits"]["env"].append(f"LD_LIBRARY_PATH={self.nvml.directory}")
         self.gpus.write(spec)
         for name, value in self.nvml.env.items():
             monkeypatch.setenv(name, value)
         flags = {"devices": self.gpus.flags[1], "cdi_spec_dirs": self.gpus.flags[3]}
+        flags["exclude_gpus"] = self.gpus.uuids[0]
         flags |= {"isolation": "cgroups", "cgroups_root": cgroup_host.ROOT}
         self.agent = cluster.start_agent(
             "a", "cpus:12;mem:12288", gpu_sample_interval="200ms", **flags
@@ -88,6 +89,25 @@ def test_entry_points_select_a_model_or_a_slice_and_get_usable_memory(server):
         assert (
             list(pool.map(os.getenv, ["MESOS_PY_DEVICES_GPUS", "MESOS_TASK_MEM"])) == whole.split()
         )
+
+
+def test_renumbered_gpus_of_two_models_take_work_for_either_once_cuda_starts(server):
+    server.agent.stop()
+    server.nvml.set(1, minor=2)
+    server.nvml.set(2, minor=1, model="Tesla T4")
+    server.nvml.set("all", cuda=802)
+    server.agent.start()
+    until(lambda: server.causes() == ["driver"] * 3)
+    server.cli("run", "--detach", "--gpus", "t4:1", server.gpus.probe)
+    assert "Fabric Manager" in server.cli("queue", "--gpus")
+    server.nvml.set("all", cuda=None)
+    on_a100 = parse_probe(server.cli("run", "--gpus", "a100:1", server.gpus.probe))
+    until(lambda: server.cluster.cli("job", "logs", "1").out)
+    on_t4 = parse_probe(server.cli("job", "logs", "1"))
+    assert (on_a100.names, on_a100.usable) == (server.gpus.names[1], (2,))
+    assert (on_t4.names, on_t4.usable) == (server.gpus.names[2], (1,))
+    with ClusterExecutor(1, master=server.cluster.address, gpus="t4:1") as pool:
+        assert pool.submit(os.getenv, "MESOS_PY_DEVICES").result() == server.gpus.names[2]
 
 
 def test_use_appears_in_every_listing_while_a_job_runs_and_afterwards(server):

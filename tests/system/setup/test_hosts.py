@@ -9,19 +9,26 @@ from dataclasses import replace
 import pytest
 
 from mesos_py.cli.commands.setup.hosts import release
+from tests.kit.devices import FakeDevices
 from tests.kit.machines.lab import NEEDS, PASSWORD, Lab
 from tests.kit.machines.systemd import ROOT, unpack_zookeeper
+from tests.kit.nvml import StubNvml
 from tests.kit.waiting import until
 
-pytestmark = pytest.mark.needs(*NEEDS)
+pytestmark = pytest.mark.needs(*NEEDS, "gcc")
 
 SETUP = "mesos-py-*/bin/mesos-py setup hosts"
 NEXT_SETUP = f"new/{SETUP}"
 ANN = "mesos-py --identity mesos-py-cluster/ann"
 STORES = ("jobs/core/state/store.py", "master/registry/base.py", "agent/checkpoint/store.py")
-TWO_GPUS = "#!/bin/sh\necho NVIDIA A100; echo NVIDIA A100\n"
 DAEMON_PIDS = "systemctl show -p MainPID mesos-py-master mesos-py-agent"
 SERVICE = 'name="web"\ntype="system"\ncpus=0.1\nmem=64\ncommand="exec sleep 1000000000"\n'
+
+
+def add_gpus(lab, host, count, model):
+    """Give a host GPUs and their driver, but no Container Toolkit."""
+    FakeDevices(lab[host].root / "gpus", count)
+    StubNvml(lab[host].root / "nvml", count, model).install_on(lab, host)
 
 
 def refusal(lab, command, **options):
@@ -82,7 +89,7 @@ def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tm
     with Lab(tmp_path, archive, "gpu1", "gpu2", "gpu3") as lab:
         assert lab["gpu1"].attempt("python3 -V").returncode
         lab.require_sudo_password("gpu2")
-        lab.write("gpu2", "local/bin/nvidia-smi", TWO_GPUS, 0o755)
+        add_gpus(lab, "gpu2", 2, "NVIDIA A100")
         _, output = lab.follow("install.md", "Install")
         assert "gpu1: master and agent, no GPUs\ngpu2: agent, 2 x NVIDIA A100\n" in output
         assert PASSWORD not in output + lab["gpu2"].sh("journalctl")
@@ -247,12 +254,7 @@ def test_aliases_other_users_unresolved_names_and_a_reinstalled_host_work(tmp_pa
         lab.require_sudo_password("gpu1")
         lab["gpu1"].sh("sed -i /gpu2/d /etc/hosts")
         lab["gpu2"].sh("cp -r ~ops/.ssh .; echo 'echo Welcome' >~ops/.bashrc")
-        node = {"path": "/dev/nvidia0", "hostPath": "/dev/full"}
-        devices = [{"name": "0", "containerEdits": {"deviceNodes": [node]}}]
-        cdi = json.dumps({"cdiVersion": "0.5.0", "kind": "nvidia.com/gpu", "devices": devices})
-        toolkit = f"#!/bin/sh\nmkdir -p /etc/cdi; echo '{cdi}' >${{3#--output=}}\n"
-        lab.write("gpu2", "local/bin/nvidia-ctk", toolkit, 0o755)
-        lab.write("gpu2", "local/bin/nvidia-smi", "#!/bin/sh\necho NVIDIA L4\n", 0o755)
+        add_gpus(lab, "gpu2", 1, "NVIDIA L4")
         lab.sh("ops", "umask 077; tar xf *.tar.gz")
         assert "incorrect password" in refusal(lab, f"{SETUP} first", input="a\nb\nc\n")
         assert "named twice" in refusal(lab, f"{SETUP} first gpu1")

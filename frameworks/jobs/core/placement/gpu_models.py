@@ -33,14 +33,21 @@ def too_few(room: Room, task: TaskSpec, agent: CellAgent) -> str:
     return f"only {supply.total} of its GPUs are known to be {task.rules.gpu_model}"
 
 
-def slots(room: Room, task: TaskSpec, agent: CellAgent) -> int | None:
-    """Return how many tasks the free GPUs of their model take, or None if that sets no limit."""
+def slots(room: Room, task: TaskSpec, agent: CellAgent, placed: int) -> int | None:
+    """Return how many more tasks the free GPUs of their model take, or None for no such limit.
+
+    `placed` is the number of such tasks that the caller has already taken from `room`.
+    """
     if (supply := _supply(room, task, agent)) is None:
         return None
-    # A launch that the agent has not reported yet may take GPUs of this model, so count it here.
-    reported = min(supply.free, agent.free.plain.scalar("gpus") - supply.others_free)
-    free = (supply.total if room.is_idle else reported) + room.change(agent, "gpus")
-    return int(max(0, min(free, supply.total)) // task.size.scalar("gpus"))
+    each = task.size.scalar("gpus")
+    if room.is_idle:
+        return int(supply.total // each) - placed
+    # What other jobs have taken, or what a trial placement has released.
+    change = room.change(agent, "gpus") + placed * each
+    if agent.free.plain.scalar("gpus") + change < supply.free + supply.others_free:
+        return 0  # The agent has yet to report which GPUs a launch got.
+    return int(min(supply.free + max(0, change), supply.total) // each) - placed
 
 
 def would_idle(room: Room, task: TaskSpec, agent: CellAgent) -> bool:

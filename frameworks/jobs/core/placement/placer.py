@@ -154,11 +154,14 @@ class Placer:
     def slots(self, agent: CellAgent) -> int:
         """Return how many more instances fit on an agent, ignoring ports and placement rules."""
         slots = self._room.slots(agent, self._task.size)
-        if (of_model := gpu_models.slots(self._room, self._task, agent)) is not None:
+        if (of_model := self._slots_of_model(agent)) is not None:
             slots = min(slots, of_model)
         if (gang := self._task.gang) and gang.per_agent:
             slots = min(slots, gang.per_agent - self._placed[agent.id])
         return slots if self._allowed is None else min(slots, self._allowed[agent.id])
+
+    def _slots_of_model(self, agent: CellAgent) -> int | None:
+        return gpu_models.slots(self._room, self._task, agent, self._placed[agent.id])
 
     def open_agents(self) -> list[CellAgent]:
         """Return the agents that can take a member of a gang, other than its leader."""
@@ -297,7 +300,7 @@ class Placer:
                 kept = "what the free GPUs keep for tasks that ask for a GPU"
                 return f"no room for {amount} beyond {kept}"
             return f"too small to ever fit {amount}" if too_small else f"no room for {amount}"
-        if gpu_models.slots(self._room, self._task, agent) == 0:
+        if self._slots_of_model(agent) == 0:
             return f"too few of its {self._task.rules.gpu_model} GPUs are free"
         if (
             size != self._task.size

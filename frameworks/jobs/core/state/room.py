@@ -99,7 +99,7 @@ class Room:
 
     def change(self, agent: CellAgent, name: str) -> float:
         """Return how much `release` has added to a scalar, minus what `take` has subtracted."""
-        start = self.total(agent) if self.is_idle else for_role(agent.free, self.role, refines=True)
+        start = for_role(agent.free, self.role, refines=True)
         return usable(self.free(agent)).scalar(name) - usable(start).scalar(name)
 
     def take(self, agent: CellAgent, resources: Resources) -> None:

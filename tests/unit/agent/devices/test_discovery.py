@@ -76,14 +76,13 @@ def test_fifo_needs_no_host_node_and_no_cgroup_rule(discovery, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("target", "images", "is_withheld"),
-    [("/run/persistenced/socket", True, False), ("/lib/a", True, True), ("/lib/a", False, False)],
+    ("target", "is_needed"), [("/run/persistenced/socket", False), ("/lib/a", True)]
 )
-def test_absent_mount_withholds_a_device_only_if_needed(tmp_path, target, images, is_withheld):
+def test_absent_mount_keeps_a_device_only_from_images_that_need_it(tmp_path, target, is_needed):
     mounts = [{"hostPath": str(tmp_path / "absent"), "containerPath": target}]
     write(tmp_path / "a.json", spec({"a": "null"}, mounts=mounts))
-    [device] = Discovery({"gpus": KIND}, [str(tmp_path)], mounts=images).scan().devices
-    assert (bool(device.problem), device.shared.mounts) == (is_withheld, ())
+    [device] = Discovery({"gpus": KIND}, [str(tmp_path)]).scan().devices
+    assert (device.problem, bool(device.image_problem), device.shared.mounts) == ("", is_needed, ())
 
 
 def test_later_directory_wins_and_a_conflict_within_one_is_an_error(discovery, tmp_path):
@@ -95,11 +94,11 @@ def test_later_directory_wins_and_a_conflict_within_one_is_an_error(discovery, t
     assert "twice is also defined in" in discovery.errors[0]
 
 
-def test_device_is_missing_but_still_denied_without_its_library_or_file(discovery, tmp_path):
+def test_device_needs_its_library_for_images_and_stays_denied_without_its_file(discovery, tmp_path):
     library = tmp_path / "libcuda.so.570.1"
     mounts = [{"hostPath": str(library), "containerPath": "/lib/libcuda.so.570.1"}]
     write(tmp_path / "a.json", spec({"a": "null"}, mounts=mounts))
-    assert discovery.scan().devices[0].problem == f"{library}: No such file or directory"
+    assert f"{library}: No such file or directory" in discovery.scan().devices[0].image_problem
     library.touch()
     (tmp_path / "libcuda.so.1").symlink_to(library)
     assert discovery.scan().devices[0].shared.mounts[0].links == ("libcuda.so.1",)

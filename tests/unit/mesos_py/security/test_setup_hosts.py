@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from mesos_py.cli.commands.setup.hosts import release
-from mesos_py.cli.commands.setup.hosts.facts import CDI_DEVICES, Facts
+from mesos_py.cli.commands.setup.hosts.facts import NVIDIA_DEVICES, Facts
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
 from mesos_py.cli.commands.setup.own_name import with_address
 from mesos_py.cli.main import run
@@ -45,9 +45,8 @@ def test_unsuitable_host_is_reported_with_its_one_problem(name, value, text):
 @pytest.mark.parametrize(
     ("facts", "given", "flags", "warns"),
     [
-        ({"tools": "nvidia-ctk"}, [], [CDI_DEVICES], False),
-        ({}, ["resources=cpus:4"], ["devices=gpus", "resources=gpus:2;cpus:4"], True),
-        ({}, ["resources=gpus:1"], ["devices=gpus"], True),
+        ({}, [], [NVIDIA_DEVICES], False),
+        ({}, ["resources=gpus:1"], [NVIDIA_DEVICES], False),
         ({}, ["devices="], [], False),
         ({"gpus": "failed"}, [], [], True),
         ({"agent.config": "[agent]\nhostname='a'"}, [], [], True),

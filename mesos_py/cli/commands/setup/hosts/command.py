@@ -202,7 +202,7 @@ def _show(plan: Plan, request: Request) -> None:
         click.echo(
             printable(f"{each.name}: {' and '.join(each.kinds)}, {each.facts.describe_gpus()}")
         )
-        if "agent" in each.kinds and (text := each.facts.gpu_warning()):
+        if "agent" in each.kinds and (text := each.facts.gpu_warning(request.assignments["agent"])):
             report(each.name, f"warning: {text}; see docs/guides/gpus.md")
 
 

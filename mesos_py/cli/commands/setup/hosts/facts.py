@@ -16,7 +16,7 @@ from mesos_py.cli.commands.setup.service import MANUAL
 from mesos_py.config import textfiles
 
 KINDS: Final = ("master", "agent")
-_NVIDIA_DEVICES: Final = "devices=gpus=nvidia.com/gpu"
+NVIDIA_DEVICES: Final = "devices=gpus=nvidia.com/gpu"
 _NEEDED_MB: Final = 1024
 _MAX_CLOCK_ERROR_S: Final = 300
 
@@ -85,19 +85,27 @@ class Facts:
         return [] if self["gpus"] == "failed" else self["gpus"].splitlines()
 
     def gpu_flags(self, assignments: Sequence[str]) -> list[str]:
-        """Return the flags that offer an agent's GPUs, unless the operator has chosen others."""
-        given = [*self.settings("agent"), *(each.partition("=")[0] for each in assignments)]
-        return [_NVIDIA_DEVICES] if self.gpus and "devices" not in given else []
+        """Return the flags that offer a new agent's GPUs, unless the operator has chosen others."""
+        is_new = not self.settings("agent")
+        return [NVIDIA_DEVICES] if self.gpus and is_new and not _sets_devices(assignments) else []
 
     def describe_gpus(self) -> str:
         models = ", ".join(f"{count} x {name}" for name, count in Counter(self.gpus).items())
         return models or ("GPUs unknown" if self["gpus"] else "no GPUs")
 
-    def gpu_warning(self) -> str:
-        """Return why the host's GPUs could not be detected, or ""."""
+    def gpu_warning(self, assignments: Sequence[str]) -> str:
+        """Return why the agent will not offer the host's GPUs, or ""."""
+        if "devices" in self.settings("agent") or _sets_devices(assignments):
+            return ""
+        fix = f"repeat this command for the host with --set agent.{NVIDIA_DEVICES}"
         if self["gpus"] and not self.gpus:
-            return "nvidia-smi fails, so no GPU was detected; repeat this command once it works"
-        return ""
+            return f"nvidia-smi fails, so no GPU was detected; once it works, {fix}"
+        is_unassigned = self.gpus and not self.gpu_flags(assignments)
+        return f"the agent does not assign its GPUs; {fix}" if is_unassigned else ""
+
+
+def _sets_devices(assignments: Sequence[str]) -> bool:
+    return any(each.partition("=")[0] == "devices" for each in assignments)
 
 
 def _certificates(pem: str) -> set[str]:
