@@ -117,6 +117,9 @@ class _Builder:
         launchers.add_uv(environment, self._program, self._settings)
         launchers.add_kernel(environment)
         found = versions.installed(environment, self._root)
+        if pinned and (wheels := ", ".join(versions.rebuilt(pinned, found))):
+            remedy = "restore the file, or submit the work anew to use it"
+            raise ValueError(f"needs {wheels}, which has changed since the first run; {remedy}")
         # The agent may read the report at any moment.
         unfinished = environment / f"{venvs.REPORT}.new"
         unfinished.write_text("\n".join([found.python, *found.packages, ""]))

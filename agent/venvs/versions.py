@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import csv
+import hashlib
 import json
 import re
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import unquote, urlsplit
+
+_FILES: Final = "#files="
 
 
 class Versions(NamedTuple):
@@ -55,4 +59,22 @@ def _requirement(distribution: Path, sandbox: Path) -> str | None:
         place = f"{vcs['vcs']}+{place}@{vcs['commit_id']}"
     if folder := origin.get("subdirectory"):
         place += f"#subdirectory={folder}"
+    if url.path.endswith(".whl"):
+        # People rebuild a wheel without changing its version, and so its URL.
+        place += f"{_FILES}{_digest(distribution)}"
     return f"{name} @ {place}"
+
+
+def _digest(distribution: Path) -> str:
+    """Return a digest of a wheel's files, without those that the installer writes."""
+    rows = csv.reader((distribution / "RECORD").read_text("utf-8").splitlines())
+    generated = ("../", f"{distribution.name}/")
+    files = sorted(row[:2] for row in rows if row and not row[0].startswith(generated) and row[1])
+    return hashlib.sha256(json.dumps(files).encode()).hexdigest()[:16]
+
+
+def rebuilt(pinned: Versions, found: Versions) -> list[str]:
+    """Return the pinned wheels whose URL now has other files."""
+    now = dict(each.partition(_FILES)[::2] for each in found.packages)
+    before = dict(each.partition(_FILES)[::2] for each in pinned.packages)
+    return [name for name, digest in before.items() if digest and now.get(name, digest) != digest]

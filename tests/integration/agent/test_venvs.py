@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -126,6 +127,14 @@ def test_new_task_gets_a_wheel_that_was_rebuilt_in_an_absolute_folder(tmp_path, 
         assert ended.stdout == f"{value}\n", ended.stderr
 
 
+def test_repeated_task_refuses_a_wheel_that_was_rebuilt_at_the_same_url(tmp_path, step):
+    wheel = publish(tmp_path / "built", "lib", "1")
+    assert step(first := requiring(tmp_path / "a", f"lib @ {wheel.as_uri()}"), SHOW).stdout == "1\n"
+    publish(tmp_path / "built", "lib", "1", "VERSION = 'rebuilt'")
+    ended = step(requiring(tmp_path / "b", f"lib @ {wheel.as_uri()}"), SHOW, report(first))
+    assert (ended.stdout, "has changed since the first run" in ended.stderr) == ("", True)
+
+
 def test_new_task_with_a_lock_gets_a_rebuilt_wheel(tmp_path, step):
     for value in "ab":
         publish(tmp_path / "built", "lib", "1", f"VERSION = {value!r}")
@@ -234,7 +243,8 @@ def test_report_has_no_credentials_and_no_wheel_of_the_sandbox(tmp_path, step, i
     own = publish(tmp_path / "a", "own", "1")
     root = requiring(tmp_path / "a", f"lib @ {private}/{path}?token=secret", f"./{own.name}")
     assert step(root, SHOW).stdout == "1\n"
-    assert report(root).packages == [f"lib @ {indexes.url}/{path}"]
+    (package,) = report(root).packages
+    assert re.fullmatch(re.escape(f"lib @ {indexes.url}/{path}") + "#files=[0-9a-f]{16}", package)
     second = shutil.copytree(root, tmp_path / "b", ignore=shutil.ignore_patterns(".venv"))
     assert step(second, SHOW, report(root)).stdout == "1\n"
 
