@@ -45,6 +45,10 @@ log = logs.get("agent.devices")
 _OWN_CDI: Final = "generated-cdi/nvidia.yaml"
 
 
+def _is_nvidia(device: Device) -> bool:
+    return device.name.startswith(f"{NVIDIA}=")
+
+
 class DeviceManager:
     """The agent's devices. Call `open`, `detect` and `check` once, then `scan` for updates."""
 
@@ -83,7 +87,7 @@ class DeviceManager:
             with contextlib.suppress(FileNotFoundError):
                 own.unlink()
             self._discovery = Discovery(self._cdi, [*self._directories, str(own.parent)])
-            await self._repair(self._find())
+            await self._repair()
 
     def detect(
         self, read_checkpoint: Callable[[], list[Record]], declared_gpus: float = 0
@@ -109,7 +113,7 @@ class DeviceManager:
 
     def _remember_models(self) -> None:
         """Store the present GPUs for a start at which the driver is late, and check exclusions."""
-        gpus = [each for each in self._find().devices if each.name.startswith(f"{NVIDIA}=")]
+        gpus = list(filter(_is_nvidia, self._find().devices))
         models = self._models(gpus)
         if not self.monitor.driver.gpus:
             return
@@ -141,7 +145,7 @@ class DeviceManager:
         found = self._discovery.scan(gpus)
         if not (problem and self._has_nvidia):
             return found
-        own = [each for each in found.devices if each.name.startswith(f"{NVIDIA}=")]
+        own = list(filter(_is_nvidia, found.devices))
         others = [each for each in found.devices if each not in own]
         waiting = (replace(each, problem=problem) for each in own or self._remembered())
         # A task that starts now must not be able to open the GPUs once the driver is up.
@@ -263,6 +267,10 @@ class DeviceManager:
         """Return the devices as they are now. Log each new or resolved problem."""
         found = self._offered()
         devices = tuple(map(self._with_resource, found.devices))
+        if self._curable(found):
+            # Otherwise every waiting task with an image would fail until the file is there.
+            why = "its CDI file is being generated"
+            devices = tuple(replace(d, problem=why) if d.image_problem else d for d in devices)
         inventory = self._inventory = Inventory(devices, found.numbers, self._memo.holds)
         missing = (f"{each.name}: {each.problem}" for each in inventory.devices if each.problem)
         problems = {*self._discovery.errors, *self._discovery.notes, *missing}
@@ -281,22 +289,26 @@ class DeviceManager:
             return device
         return replace(device, resource=self._memo.slices.get(device.name, UNKNOWN_SLICES))
 
-    async def _repair(self, inventory: Inventory) -> None:
+    async def _repair(self) -> None:
         """Create the control nodes and the CDI file that NVIDIA's GPUs lack."""
-        await nvidia.create_nodes(inventory, self._timeout_s)
+        await nvidia.create_nodes(self._find(), self._timeout_s)
+        if lacks := self._curable(self._find()):
+            await nvidia.generate_cdi(self._work_dir / _OWN_CDI, self._timeout_s)
+            self._generated_for = lacks
+
+    def _curable(self, inventory: Inventory) -> set[str]:
+        """Return the problems of NVIDIA's GPUs that a new CDI file may solve."""
         if self.monitor.driver.problem or not self.monitor.driver.gpus:
-            return
-        gpus = [each for each in inventory.devices if each.name.startswith(f"{NVIDIA}=")]
+            return set()
+        gpus = list(filter(_is_nvidia, inventory.devices))
         lacks = {each.image_problem for each in gpus if self._runs_images}
         lacks = (lacks | {each.problem for each in gpus if each.is_slice}) - {""}
-        if lacks and lacks != self._generated_for and shutil.which("nvidia-ctk"):
-            self._generated_for = lacks
-            await nvidia.generate_cdi(self._work_dir / _OWN_CDI, self._timeout_s)
+        return lacks if lacks - self._generated_for and shutil.which("nvidia-ctk") else set()
 
     async def watch(self, interval_s: float, refresh: Callable[[], None]) -> None:
         """Periodically repair what the devices lack, and then call `refresh`."""
         while self._cdi:
             await asyncio.sleep(interval_s)
             if self._has_nvidia:
-                await self._repair(self._inventory)
+                await self._repair()
             refresh()

@@ -87,4 +87,5 @@ def table(queue: Row) -> list[str]:
 
 def _memory(gpu: Row) -> str:
     used, total = gpu["device"]["memory_used_bytes"], gpu["device"]["memory_total_bytes"]
-    return "" if None in (used, total) else f"{used / 2**30:.1f}/{total / 2**30:.0f} GB"
+    of_total = "" if total is None else f"/{total / 2**30:.0f}"
+    return "" if used is None else f"{used / 2**30:.1f}{of_total} GB"

@@ -122,7 +122,10 @@ async def test_agent_generates_a_cdi_file_for_images_after_a_driver_upgrade(host
     tool.write_text(f"#!/bin/sh\nf=${{4#--output=}}; mkdir -p ${{f%/*}}; echo '{spec}' >$f\n")
     tool.chmod(0o755)
     monkeypatch.setenv("PATH", str(host.directory), prepend=":")
-    for each in (await host.start()).scan().devices:
+    assert not minors(manager)
+    await manager._repair()
+    assert minors(manager) == gpus
+    for each in (*manager.scan().devices, *(await host.start()).scan().devices):
         assert (each.image_problem, each.shared.mounts[0].host_path[-5:]) == ("", "570.1")
 
 

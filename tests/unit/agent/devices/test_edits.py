@@ -2,10 +2,12 @@
 
 import pytest
 
+from agent.containers.docker.devices import require_rdma_access
 from agent.containers.docker.settings import Dockerd, DockerSettings
 from agent.containers.docker.translate import HostContext, create_request
 from agent.core.state.device_edits import Edits, Hook, Mount, Node
 from agent.devices.oci import apply_edits, open_to_all_users
+from mesos_py.errors import InvalidValue
 from tests.kit.agent.docker_tasks import container_info, container_spec
 
 EDITS = Edits(
@@ -72,3 +74,13 @@ def test_other_dockerd_gets_nodes_groups_and_libraries_with_their_links():
     assert [each["PathOnHost"] for each in request.host["devices"]] == ["/dev/gpu1"]
     assert request.host["group_add"] == ["44"]
     assert [m.target for m in request.mounts if m.read_only] == ["/lib/a.so.5.1", "/lib/a.so.1"]
+
+
+def test_volume_of_rdma_adapters_is_refused_under_docker_unless_a_device_opens_them():
+    info = container_info()
+    info.volumes.add(host_path="/dev/infiniband", container_path="/dev/infiniband", mode="RW")
+    spec, request = container_spec(container=info), docker_request()
+    with pytest.raises(InvalidValue, match="--containerizer runc"):
+        require_rdma_access(request, spec)
+    request.host["devices"].append("/dev/infiniband/uverbs0")
+    require_rdma_access(request, spec)

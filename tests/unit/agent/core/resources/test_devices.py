@@ -107,6 +107,17 @@ def test_gpu_variables_override_the_tasks_only_with_the_devices_flag(
     assert [world.specs()[1].command_environment[name] for name in names] == expected
 
 
+def test_image_task_fails_as_unfit_on_gpus_without_a_cdi_file_while_a_host_task_runs():
+    world = make()
+    lacking = tuple(replace(each, image_problem="install the toolkit") for each in GPUS)
+    world.core.on_devices(world.inventory._replace(devices=lacking))
+    world.run(with_gpus(command("image", container=container_info())), with_gpus(command("host")))
+    ended = final(world, "image")
+    assert (ended.state, ended.agent_unfit) == (pb.TASK_FAILED, True)
+    assert "install the toolkit" in ended.message
+    assert assigned(world) == {"host": (A,)}
+
+
 def test_launch_starts_when_the_previous_holder_has_exited(waiting):
     waiting.ended("ex")
     waiting.advance(devices.WAIT_S)
