@@ -12,6 +12,7 @@ from mesos_py.executor.environment import CA_FILE, ENDPOINT
 # Mount points of the executor socket's directory, and of the CA that verifies the agent.
 AGENT: Final = "/mnt/mesos/agent"
 CA: Final = "/mnt/mesos/ca.pem"
+_MIN_SHM_MB: Final = 64
 
 
 def agent_variables(spec: ContainerSpec) -> dict[str, str]:
@@ -43,3 +44,8 @@ def link_socket(endpoint: str, directory: Path) -> None:
     temporary.unlink(missing_ok=True)
     temporary.hardlink_to(original)
     temporary.replace(link)
+
+
+def shm_mb(spec: ContainerSpec) -> int:
+    """Return the size of a container's /dev/shm, whose contents count against its memory."""
+    return max(_MIN_SHM_MB, int(spec.resources().scalar("mem")))

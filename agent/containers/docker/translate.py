@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from typing import Any, Final
 
 from agent.containers import hosts_file
-from agent.containers.conventions import AGENT, CA, agent_variables
+from agent.containers.conventions import AGENT, CA, agent_variables, shm_mb
 from agent.containers.docker import devices, parameters
 from agent.containers.docker import settings as known
 from agent.containers.docker.limits import limits_of
@@ -108,6 +108,8 @@ def create_request(
         request.mount(PATH_FIELD, _persistent(use, host.work_dir))
     resources = spec.resources()
     request.host.update(limits_of(resources, settings).arguments())
+    # Docker's default of 64 MB is too small for PyTorch's data loaders. `shm-size` overrides this.
+    request.host["shm_size"] = shm_mb(spec) << 20
     request.ulimits.extend(_ulimits(info.rlimit_info))
     _network(request, info, resources)
     if not settings.privileged:

@@ -27,7 +27,6 @@ type Json = dict[str, Any]
 
 INIT: Final = "/dev/init"
 ROOTFS: Final = "rootfs"
-_MIN_SHM_MB: Final = 64
 # A shell prefix that kills background processes on exit. Otherwise, `runc exec` would wait for them
 # to close their output.
 _EXIT_TRAP: Final = """trap 'trap "" TERM; kill 0' EXIT; """
@@ -196,7 +195,7 @@ def configuration(
     network namespace and the cgroups are not configured, because the container inherits them from
     the runc process.
     """
-    shm_mb = max(_MIN_SHM_MB, int(spec.resources().scalar("mem")))
+    shm_mb = conventions.shm_mb(spec)
     mounts = [
         _mount("proc", "/proc", "nosuid,noexec,nodev"),
         _mount("tmpfs", "/dev", "nosuid,mode=755,size=64m"),

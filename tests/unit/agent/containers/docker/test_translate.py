@@ -120,6 +120,17 @@ def test_docker_cpu_shares_and_memory_limits_follow_the_resources():
     assert "cpu_quota" not in host
 
 
+@pytest.mark.parametrize(
+    ("mem", "parameters", "expected_mb"),
+    [(4096, [], 4096), (32, [], 64), (4096, [("shm-size", "1g")], 1024)],
+)
+def test_dev_shm_is_as_large_as_the_memory_unless_the_task_sets_it(mem, parameters, expected_mb):
+    container = container_info()
+    container.docker.parameters.extend(pb.Parameter(key=k, value=v) for k, v in parameters)
+    made = of_container(container, Resources.of(cpus=1, mem=mem))
+    assert made.host["shm_size"] == expected_mb << 20
+
+
 def test_task_may_lower_but_not_raise_the_agents_pids_limit():
     assert request(pids_limit=100).host["pids_limit"] == 100
     fewer, more, endless = container_info(), container_info(), container_info()
