@@ -243,6 +243,7 @@ class _Restorer:
             abandoned=saved.abandoned,
             devices={name: tuple(saved.devices[name].names) for name in sorted(saved.devices)},
             device_env=dict(saved.device_env),
+            peer_gpus=tuple(saved.peer_gpus),
             used=Consumption(used.peak_memory_bytes, used.user_seconds, used.system_seconds),
             gpu_use=GpuUse(
                 used.gpu_measured_seconds, used.gpu_busy_seconds, used.peak_gpu_memory_bytes

@@ -10,6 +10,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 # The fields of `AgentDevice` that are unset if the agent cannot measure them.
 MEASURED: Final = ("memory_total_bytes", "memory_used_bytes", "utilization")
+# The number of members of the task's gang on its agent. These tasks may open each other's GPUs.
+GPU_PEERS_LABEL: Final = "mesos_py.gpu_peers"
 
 
 def describe_problem(name: str, index: str | None, cause: str | None, problem: str) -> str:

@@ -182,6 +182,7 @@ class Container(_message.Message):
     DEVICES_FIELD_NUMBER: _builtins.int
     DEVICE_ENV_FIELD_NUMBER: _builtins.int
     TOTAL_USAGE_FIELD_NUMBER: _builtins.int
+    PEER_GPUS_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     """Unset until the first process starts. The start time (field 22 of /proc/PID/stat) detects
@@ -232,6 +233,10 @@ class Container(_message.Message):
     def total_usage(self) -> _types_pb2.TotalUsage:
         """The highest usage that the agent has sampled."""
 
+    @_builtins.property
+    def peer_gpus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The GPUs of other members of its gang, which the container can open too."""
+
     def __init__(
         self,
         *,
@@ -256,10 +261,11 @@ class Container(_message.Message):
         devices: _abc.Mapping[_builtins.str, Global___Container.Devices] | None = ...,
         device_env: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         total_usage: _types_pb2.TotalUsage | None = ...,
+        peer_gpus: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "launched", b"launched", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks", "total_usage", b"total_usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline_monotonic", b"deadline_monotonic", "device_env", b"device_env", "devices", b"devices", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "total_usage", b"total_usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_launched", b"_launched", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline_monotonic", b"deadline_monotonic", "device_env", b"device_env", "devices", b"devices", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "peer_gpus", b"peer_gpus", "pid", b"pid", "role", b"role", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "total_usage", b"total_usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__deadline_monotonic: _TypeAlias = _typing.Literal["deadline_monotonic"]  # noqa: Y015
     _WhichOneofArgType__deadline_monotonic: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic"]  # noqa: Y015

@@ -11,10 +11,18 @@ from mesos_py.model.images import has_image
 from mesos_py.v1 import types_pb2 as pb
 
 
-def edits_for(pool: DevicePool, devices: Sequence[Device], container: pb.ContainerInfo) -> Edits:
-    """Return the CDI container edits that grant access to `devices` and deny all other devices."""
+def edits_for(
+    pool: DevicePool,
+    devices: Sequence[Device],
+    container: pb.ContainerInfo,
+    peers: Sequence[Device] = (),
+) -> Edits:
+    """Return the CDI container edits that grant access to `devices` and deny all other devices.
+
+    A task on the host can also open the GPUs in `peers`, but its variables do not select them.
+    """
     edits = merge([*(each.shared for each in devices), *(each.own for each in devices)])
-    env = {**edits.env, **_gpu_variables(pool, devices, container)}
+    env = {**edits.env, **_gpu_variables(pool, devices, container, peers)}
     if devices:
         env["MESOS_PY_DEVICES"] = ",".join(each.name for each in devices)
     if edits.groups:
@@ -22,12 +30,16 @@ def edits_for(pool: DevicePool, devices: Sequence[Device], container: pb.Contain
     for resource in pool.counts:
         if ids := [id_of(each.name) for each in devices if each.resource == resource]:
             env[f"MESOS_PY_DEVICES_{resource.upper()}"] = ",".join(ids)
-    denied = pool.inventory.numbers - {node.number for node in edits.nodes}
+    nodes = [*edits.nodes, *(node for each in peers for node in each.own.nodes)]
+    denied = pool.inventory.numbers - {node.number for node in nodes}
     return replace(edits, env=env, denied=tuple(sorted(denied)))
 
 
 def _gpu_variables(
-    pool: DevicePool, devices: Sequence[Device], container: pb.ContainerInfo
+    pool: DevicePool,
+    devices: Sequence[Device],
+    container: pb.ContainerInfo,
+    peers: Sequence[Device],
 ) -> dict[str, str]:
     kinds = {n: kind for n, kind in pool.kinds.items() if n == "gpus" or kind == NVIDIA}
     if not kinds:
@@ -50,10 +62,26 @@ def _gpu_variables(
     if on_host[:1].isdigit() and not confined:
         # The host's indices follow the PCI bus, whereas CUDA puts the fastest GPU first by default.
         variables["CUDA_DEVICE_ORDER"] = "PCI_BUS_ID"
+    if confined and peers:
+        variables |= _select_among_peers(pool, gpus, peers)
     if any(each.is_slice for each in gpus):
         # Let programs find a slice where they would find a whole GPU.
         variables["MESOS_PY_DEVICES_GPUS"] = ",".join(id_of(each.name) for each in gpus)
     return variables
+
+
+def _select_among_peers(
+    pool: DevicePool, gpus: Sequence[Device], peers: Sequence[Device]
+) -> dict[str, str]:
+    """Return the variables that select a task's own GPUs among all the GPUs that it can open."""
+    ids = [_host_id(pool, each) for each in gpus]
+    if all(map(is_uuid, ids)):
+        return {"CUDA_VISIBLE_DEVICES": ",".join(ids)}
+    # CUDA numbers the GPUs that it can open from 0, here in the order of the host's indices.
+    opened = [each for each in pool.known("gpus") if each in gpus or each in peers]
+    opened.sort(key=lambda each: int(each.index) if each.index.isdecimal() else 0)
+    positions = ",".join(str(opened.index(each)) for each in gpus if each in opened)
+    return {"CUDA_VISIBLE_DEVICES": positions, "CUDA_DEVICE_ORDER": "PCI_BUS_ID"}
 
 
 def _host_id(pool: DevicePool, device: Device) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from agent.core.resources import gpu_peers
 from agent.core.resources.device_access import edits_for
 from agent.core.state.agent_state import AgentState
 from agent.core.state.device_pool import Device
@@ -64,31 +65,55 @@ def require_valid(s: AgentState, tasks: Sequence[pb.TaskInfo], running: Executor
 
 
 def launch(s: AgentState, executor: Executor, spec: ContainerSpec) -> None:
-    """Add a container and start it. If its devices are busy, `settle` starts it later."""
+    """Add a container and start it. If it must wait for devices or peers, it is started later."""
     s.add_container(executor)
-    if not s.devices.counts or _assign(s, executor, spec):
+    if not s.devices.counts:
         s.effects.append(LaunchContainer(spec))
     else:
         s.devices.waiting[executor.container_id] = spec
+        _start(s, spec)
 
 
-def _assign(s: AgentState, executor: Executor, spec: ContainerSpec) -> bool:
-    """Assign all the devices that a container needs, or none. Return True on success."""
-    pool = s.devices
-    chosen: dict[str, list[Device]] = {}
-    for resource in pool.counts:
-        if count := int(_count(resource, spec.holders)):
-            chosen[resource] = pool.free(resource)[:count]
-            if len(chosen[resource]) < count:
-                return False
-    for resource, some in chosen.items():
+def _start(s: AgentState, spec: ContainerSpec) -> bool:
+    """Start a waiting container together with its GPU peers, if all of them can get devices."""
+    pool, group = s.devices, gpu_peers.group_of(s, spec)
+    if not group or (chosen := _choose(s, group)) is None:
+        return False
+    gpus = [gpu for own in chosen for gpu in own.get("gpus", ())]
+    for member, own in zip(group, chosen, strict=True):
+        _assign(s, member, own, [each for each in gpus if each not in own.get("gpus", ())])
+        del pool.waiting[member.container_id]
+        s.timers.cancel(("devices", member.container_id))
+        s.effects.append(LaunchContainer(member))
+    return True
+
+
+def _choose(s: AgentState, group: Sequence[ContainerSpec]) -> list[dict[str, list[Device]]] | None:
+    """Return each container's devices by resource, or None if too few devices are free."""
+    chosen: list[dict[str, list[Device]]] = [{} for _ in group]
+    for resource in s.devices.counts:
+        counts = [int(_count(resource, each.holders)) for each in group]
+        free = s.devices.free(resource) if any(counts) else []
+        if len(free) < sum(counts):
+            return None
+        for own, count in zip(chosen, counts, strict=True):
+            if count:
+                own[resource], free = free[:count], free[count:]
+    return chosen
+
+
+def _assign(
+    s: AgentState, spec: ContainerSpec, own: dict[str, list[Device]], peers: Sequence[Device]
+) -> None:
+    pool, executor = s.devices, s.containers[spec.container_id]
+    executor.peer_gpus = tuple(each.name for each in peers)
+    for resource, some in own.items():
         _hold(s, executor, resource, [each.name for each in some])
-    devices = [each for some in chosen.values() for each in some]
+    devices = [each for some in own.values() for each in some]
     spec.devices = tuple(each.name for each in devices if pool.kinds.get(each.resource))
-    spec.device_edits = edits_for(pool, devices, spec.container or pb.ContainerInfo())
+    spec.device_edits = edits_for(pool, devices, spec.container or pb.ContainerInfo(), peers)
     executor.device_env = dict(spec.device_edits.env)
     spec.command_environment |= executor.device_env
-    return True
 
 
 def _hold(s: AgentState, executor: Executor, resource: str, names: Sequence[str]) -> None:
@@ -125,7 +150,8 @@ def settle(s: AgentState, now: Now) -> None:
                 # the devices.
                 executors.shut_down(s, executor, now)
     for container_id, spec in list(pool.waiting.items()):
-        _advance(s, s.containers[container_id], spec, now)
+        if container_id in pool.waiting:  # It may have started with an earlier peer.
+            _advance(s, s.containers[container_id], spec, now)
     if s.registered and (current := report(s)) != pool.reported:
         pool.reported = current
         update = agent_pb2.Call.UpdateDevices(devices=current)
@@ -137,29 +163,35 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
     timer = ("devices", container_id)
     if executor.terminating:
         returns.return_unstarted(s, container_id, "stopped while waiting for devices", now)
-    elif _assign(s, executor, spec):
-        del s.devices.waiting[container_id]
-        s.timers.cancel(timer)
-        s.effects.append(LaunchContainer(spec))
+    elif _start(s, spec):
+        return
     elif why := _shortage(s, spec):
         returns.return_unstarted(s, container_id, why, now)
     elif s.timers.at_s(timer) is None:
         s.timers.set(timer, now.monotonic_s + WAIT_S)
         reason = "waiting for the previous holder of its devices to exit"
+        if not gpu_peers.group_of(s, spec):
+            reason = "waiting for the other members of its gang, or for their GPUs"
         launch_waits.set_reason(s, container_id, reason, now)
 
 
 def _shortage(s: AgentState, spec: ContainerSpec) -> str:
     """Return an error message if a launch cannot get enough devices by waiting, or else "".
 
-    The devices of containers that are being stopped count as available.
+    The devices of containers that are being stopped count as available. So do the GPUs that only a
+    gang's remaining members hold, because members usually exit within moments of each other.
     """
+    holders = [each for peer in gpu_peers.group_of(s, spec) or [spec] for each in peer.holders]
     for resource in s.devices.kinds:
         slots = s.devices.slots(resource)
-        soon = [each for each, holder in slots if holder is None or holder.terminating]
+        soon = [
+            each
+            for each, holder in slots
+            if holder is None or holder.terminating or gpu_peers.is_left_over(each, holder)
+        ]
         problems = ((each.name, each.index, *s.devices.problem(each)) for each in soon)
         missing = [describe_problem(*each) for each in problems if each[-1]]
-        if (usable := len(soon) - len(missing)) < (count := _count(resource, spec.holders)):
+        if (usable := len(soon) - len(missing)) < (count := _count(resource, holders)):
             why = "; ".join(missing[:3]) or "running containers hold the others"
             return f"{count:g} {resource} requested, {usable} available: {why}"
     return ""
@@ -167,6 +199,12 @@ def _shortage(s: AgentState, spec: ContainerSpec) -> str:
 
 def on_timeout(s: AgentState, executor: Executor, now: Now) -> None:
     why = f"the previous holder of its devices did not exit within {WAIT_S:g} s"
+    spec = s.devices.waiting.get(executor.container_id)
+    if spec is not None and not gpu_peers.group_of(s, spec):
+        why = f"the other members of its gang could not start within {WAIT_S:g} s"
+    for device, holder in s.devices.slots("gpus") if "gpus" in s.devices.counts else ():
+        if holder is not None and gpu_peers.is_left_over(device, holder):
+            holder.has_blocked_launch = True
     returns.return_unstarted(s, executor.container_id, why, now)
 
 
@@ -185,6 +223,10 @@ def report(s: AgentState) -> list[pb.AgentDevice]:
             item = _describe(s, device, holder)
             if holder is None:
                 item.withheld = bool(item.problem)
+            elif gpu_peers.is_left_over(device, holder):
+                # Withholding it at once would shrink the agent for a moment at the end of every
+                # gang, and the master would drop the bookings of jobs that need the whole agent.
+                item.withheld = holder.has_blocked_launch
             elif kept.get(holder.container_id, 0) > 0:
                 kept[holder.container_id] -= 1
                 item.withheld = True

@@ -137,6 +137,11 @@ class DevicePool:
             for name in executor.devices.get(resource, ()):
                 device = by_id.get(id_of(name)) or Device(resource, name, problem=UNLISTED)
                 held[device.name] = device, executor
+        # The GPU of a gang member that has exited stays held while a peer can still open it.
+        for executor in self.holders.values() if resource == "gpus" else ():
+            for name in executor.peer_gpus:
+                device = by_id.get(id_of(name)) or Device(resource, name, problem=UNLISTED)
+                held.setdefault(device.name, (device, executor))
         spare = max(0, count - len(held))
         others = [each for each in known if each.name not in held][:spare]
         others += [Device(resource, f"{resource}=?", problem=UNLISTED)] * (spare - len(others))

@@ -155,6 +155,7 @@ def _container(executor: Executor) -> bytes:
     fill_usage(record.total_usage, executor)
     for resource, names in executor.devices.items():
         record.devices[resource].names.extend(names)
+    record.peer_gpus.extend(executor.peer_gpus)
     if executor.device_env:
         record.device_env.update(executor.device_env)
     record.framework_id.value, record.executor_id.value = executor.key

@@ -358,6 +358,10 @@ class Executor:
     # The assigned device names by resource, and the environment variables for those devices.
     devices: dict[str, tuple[str, ...]] = field(default_factory=dict)
     device_env: dict[str, str] = field(default_factory=dict)
+    # The GPUs of other members of its gang, which the container can open too, and whether a launch
+    # has waited in vain for one of them.
+    peer_gpus: tuple[str, ...] = ()
+    has_blocked_launch: bool = False
     # The environment variables rendered from templates. The variables are saved alongside the
     # rendered files.
     rendered_env: dict[str, str] = field(default_factory=dict, repr=False)

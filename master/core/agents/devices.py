@@ -86,7 +86,7 @@ def findings(c: Cluster) -> list[str]:
     """Describe the devices that are missing or not offered."""
     found = [
         f"device {each.name} on {agent.host.hostname} is unavailable: "
-        f"{each.problem or 'an executor still holds it after its task has ended'}"
+        f"{each.problem or 'an executor or a gang still holds it after its task has ended'}"
         for agent in c.agents.values()
         for each in agent.devices
         if (each.withheld or each.problem) and agent.connected
