@@ -110,7 +110,7 @@ test-vm: setup-for-vm ## run only the virtual machine's part: cgroup v2 and syst
 test-vm-cluster: setup-for-vm ## install, age, reboot and rebuild a cluster in the virtual machine
 	@$(BIN)/python -m tests.vm.cluster $(STAGE)
 
-test-training: setup ## run the PyTorch and Ray examples; installs both into .cache
+test-training: setup ## train with PyTorch, accelerate, Lightning and Ray; installs them into .cache
 	@tests/training/run.sh $(PYTEST_ARGS)
 
 test-slurm: setup-for-slurm ## test Slurm's commands with real clients and against Debian's Slurm; needs root

@@ -13,6 +13,10 @@ from tests.kit.cluster import Cluster
 from tests.kit.local import MESOS_PY, environment
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "training"
+EXPLICIT_NODES = (
+    "--nnodes $MESOS_PY_INSTANCES --node-rank $MESOS_PY_INSTANCE"
+    " --master-addr $MESOS_PY_LEADER_HOST --master-port $MESOS_PY_LEADER_PORT"
+)
 # Ray finds its address from the route to a public DNS server, except in single-node mode. The tests
 # use that mode, and this `ray` command, which lets a worker join nevertheless.
 LOOPBACK_RAY = """#!/usr/bin/env python3
@@ -71,9 +75,11 @@ def test_ddp_resumes_after_its_leaders_agent_is_killed_and_reaches_the_same_loss
     assert float(losses[-1]) < float(losses[0])
 
 
-def test_torchrun_forms_one_group_from_two_nodes(cluster, tmp_path):
-    options = "--per-agent 1 -n 2 --cpus 2 --upload ddp.py ./torchrun.sh --nproc-per-node 2 ddp.py"
-    with run(cluster, options, "--steps", "10", tmp_path / "model.pt") as process:
+@pytest.mark.parametrize(("gang", "nodes"), [("--torch", ""), ("--together", EXPLICIT_NODES)])
+def test_torchrun_forms_one_group_from_two_nodes(cluster, tmp_path, gang, nodes):
+    options = f"{gang} --per-agent 1 -n 2 --cpus 2 --upload ddp.py"
+    command = f"torchrun {nodes} --nproc-per-node 2 ddp.py --steps 10 {tmp_path}/model.pt"
+    with run(cluster, options, command) as process:
         output = output_of(process)
     assert sorted(re.findall(r"rank (\d) of 4", output)) == list("0123")
     assert "step 10:" in output

@@ -107,6 +107,22 @@ async def test_tasks_open_only_their_own_devices_across_an_agent_crash(master, h
     assert await probe_in_session(master, gpus, "a") == first
 
 
+def test_gang_members_open_each_others_gpus_and_no_other(gpus, tmp_path):
+    three = FakeDevices(tmp_path / "three", 3)
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent(
+            devices=three.flags[1],
+            cdi_spec_dirs=three.flags[3],
+            isolation="cgroups",
+            cgroups_root=cgroup_host.ROOT,
+        )
+        size = "--gpus", "1", "--cpus", "0.1", "--mem", "64"
+        done = cluster.cli("run", "--torch", "-n", "2", *size, three.probe)
+        found = sorted(each[:2] for each in parse_probes(done.out.decode()))
+        assert found == [((0, 1), uuid) for uuid in three.uuids[:2]], done
+        assert parse_probe(cluster.cli("run", *size, three.probe).out.decode()).usable == (0,)
+
+
 @pytest.mark.extended
 async def test_group_member_and_its_check_use_the_executors_devices(master, host, gpus, tmp_path):
     await host.start(*gpus.flags, *CGROUPS)

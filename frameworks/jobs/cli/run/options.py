@@ -193,8 +193,8 @@ _OPTIONS: Final[tuple[Callable[[Any], Any], ...]] = (
     click.option(
         "--torch",
         is_flag=True,
-        help="Set MASTER_ADDR, MASTER_PORT, RANK, WORLD_SIZE and LOCAL_RANK for PyTorch. "
-        "Implies --together.",
+        help="Train one model on all instances: set RANK, WORLD_SIZE and the other variables of "
+        "PyTorch, torchrun, accelerate and Lightning. Implies --together.",
     ),
     click.option(
         "--per-agent",

@@ -32,6 +32,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import format_duration
 from mesos_py.cell.refusals import AGAIN_S
 from mesos_py.cell.view import CellAgent
+from mesos_py.model.images import has_image
 from mesos_py.resources import Resources
 from mesos_py.resources.gpus import MODEL_ATTRIBUTE
 from mesos_py.resources.usable import usable
@@ -296,6 +297,8 @@ def _gang_tasks(
         leader_port=port,
         attempt=run.restarts,
         torch=task.gang is not None and task.gang.torch,
+        # Containers have separate /dev/shm mounts, so NCCL would not use peer-to-peer transfers.
+        share_gpus=task.gang is not None and not has_image(task.container),
     )
     for attempt, (_, claim) in zip(launched, plan.members, strict=True):
         info = copy.deepcopy(template)

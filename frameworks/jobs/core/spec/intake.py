@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.spec import expansion, grid, images, spellings
+from frameworks.jobs.core.spec import expansion, grid, images, launchers, spellings
 from frameworks.jobs.core.spec.cron_spellings import CRON_FIELDS
 from frameworks.jobs.core.spec.job import FIELDS, JobSpec, parse_job
 from frameworks.jobs.core.spec.schedule import Cron
@@ -85,6 +85,7 @@ def read(given: object) -> Definition:
     except InvalidValue as error:
         raise InvalidValue(error.field, error.value, _reason(error)) from None
     images.check(document)
+    launchers.check(spec)
     _check_argument_sizes(document)
     return Definition(document, spec, warnings)
 

@@ -38,7 +38,8 @@ def test_members_get_consecutive_ranks_per_agent_and_the_leaders_port():
     found = members(world, count=4)
 
     [(port, _)] = Resources.from_proto("resources", found[0].info.resources).ranges["ports"]
-    assert [p.env["RANK"] + p.env["LOCAL_RANK"] for p in found] == ["00", "11", "20", "31"]
+    ranks = [p.env["RANK"] + p.env["MESOS_PY_LOCAL_RANK"] for p in found]
+    assert ranks == ["00", "11", "20", "31"]
     assert {(p.env["MASTER_ADDR"], p.env["MASTER_PORT"]) for p in found} == {("h0", str(port))}
     assert {p.env["MESOS_PY_PEERS"] for p in found} == {"h0,h0,h1,h1"}
     assert world.finish_run()["state"] == "succeeded"

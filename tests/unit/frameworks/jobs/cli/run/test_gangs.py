@@ -24,7 +24,7 @@ def test_members_get_consecutive_ranks_the_same_peers_and_ports_of_their_own(run
     found = run("--torch -n 3 --cpus 2 --mem 64 --ports 1 train").running()
     leader = found[0]
 
-    assert [p.env["RANK"] + p.env["LOCAL_RANK"] for p in found] == ["00", "11", "20"]
+    assert [p.env["RANK"] + p.env["MESOS_PY_LOCAL_RANK"] for p in found] == ["00", "11", "20"]
     assert {p.env["MESOS_PY_PEERS"] for p in found} == {",".join(p.host.name for p in found)}
     [port] = {p.env[name] for p in found for name in ("MASTER_PORT", "MESOS_PY_LEADER_PORT")}
     held = Resources.from_proto("resources", leader.info.resources).ranges["ports"]
@@ -32,11 +32,31 @@ def test_members_get_consecutive_ranks_the_same_peers_and_ports_of_their_own(run
     assert numbers == sorted([int(port), int(leader.env["PORTS"])])
 
 
-@pytest.mark.parametrize("device", ["--gpus 1", "--resource tpus=1"])
-def test_torch_local_rank_is_zero_for_members_with_devices(world, run, device):
+@pytest.mark.parametrize("device", ["--gpus 1", "--resource tpus=1", ""])
+def test_torch_local_rank_is_zero_for_every_member(world, run, device):
     world.add_host(4, "gpus:2;tpus:2" if "gpus" in device else "tpus:2")
     found = run(f"--torch -n 2 --cpus 1 --mem 64 {device} train").running()
     assert [p.env["LOCAL_RANK"] + p.env["MESOS_PY_LOCAL_RANK"] for p in found] == ["00", "01"]
+
+
+@pytest.mark.parametrize(
+    ("options", "peers", "nccl_hosts"),
+    [
+        ("--torch --gpus 1", "2", 0),
+        ("--together --gpus 1", "2", 0),
+        ("--torch --gpus 1 --image train", None, 2),
+        ("--gang --gpus 1", None, 2),
+        ("--torch", None, 0),
+    ],
+)
+def test_members_on_one_host_share_gpus_or_are_separate_hosts_to_nccl(
+    world, run, options, peers, nccl_hosts
+):
+    world.add_host(4, "gpus:2")
+    found = run(f"{options} -n 2 --cpus 1 --mem 64 train").running()
+    labels = [{each.key: each.value for each in p.info.labels.labels} for p in found]
+    assert [each.get("mesos_py.gpu_peers") for each in labels] == [peers] * 2
+    assert len({p.env["NCCL_HOSTID"] for p in found if "NCCL_HOSTID" in p.env}) == nccl_hosts
 
 
 def test_leader_goes_to_an_agent_with_a_spare_port(world, run):
