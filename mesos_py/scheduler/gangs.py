@@ -49,7 +49,7 @@ class GangLayout:
             each: The resources of one member, given as unreserved resources.
             leader_port: A port among the resources of rank 0.
             attempt: The number of earlier attempts of the gang.
-            torch: Also set the variables of `torch.distributed`, torchrun, accelerate and Lightning.
+            torch: Also set the variables of PyTorch, torchrun, accelerate and Lightning.
             share_gpus: Let the members on one agent open each other's GPUs. The tasks must have the
                 same `mesos_py.gang` label and no image, and must be launched together.
 

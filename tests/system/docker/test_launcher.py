@@ -123,6 +123,13 @@ async def test_docker_exit_code_137_alone_is_not_reported_as_oom(here):
     assert here.listener.of("limited") is None
 
 
+@pytest.mark.extended
+async def test_dev_shm_holds_more_than_dockers_default_size(here):
+    script = "head -c 100m /dev/zero > /dev/shm/batch"
+    here.launcher.launch(container_spec(script, resources=Resources.of(cpus=1, mem=256)))
+    assert await ended(here) == OK
+
+
 async def test_container_over_its_memory_limit_reports_a_memory_limitation(here):
     here.launcher.launch(container_spec("tr '\\0' x </dev/zero | head -c 200m | grep y"))
     _, _, limitation = await here.listener.until("limited")
