@@ -75,7 +75,7 @@ def test_all_ranks_end_with_the_same_weights(cluster, per_agent, gpus, command, 
         ("python world.py fabric devices=2", "does not match the world size (2)"),
         # The variable hides the launcher from the check of the command, as a script would.
         ("T=torch; ${T}run --standalone --nnodes 1 world.py plain", "RendezvousConnectionError"),
-        ("T=torch; ${T}run --nnodes 1 world.py plain", ""),
+        ("T=torch; ${T}run --nnodes 1 world.py plain", "_assign_worker_ranks"),
     ],
 )
 def test_program_that_contradicts_the_gang_fails(cluster, command, message):
