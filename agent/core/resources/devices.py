@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from agent.core.resources import gpu_peers
+from agent.core.resources import device_choice, gpu_peers
 from agent.core.resources.device_access import edits_for
 from agent.core.state.agent_state import AgentState
 from agent.core.state.device_pool import Device
 from agent.core.state.effects import ContainerSpec, LaunchContainer
 from agent.core.state.gpu_state import Condition
-from agent.core.state.records import Executor
-from agent.core.tasks import executors, launch_waits, returns
+from agent.core.state.records import Executor, Exit
+from agent.core.tasks import container_events, executors, launch_waits, returns
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_devices import describe_problem
@@ -93,8 +93,11 @@ def _choose(s: AgentState, group: Sequence[ContainerSpec]) -> list[dict[str, lis
     chosen: list[dict[str, list[Device]]] = [{} for _ in group]
     for resource in s.devices.counts:
         counts = [int(_count(resource, each.holders)) for each in group]
-        free = s.devices.free(resource) if any(counts) else []
-        if len(free) < sum(counts):
+        if not (total := sum(counts)):
+            continue
+        # Peers require the same model and have no image, so any of them can choose for all.
+        free = device_choice.choose(s, group[0], resource, total)
+        if len(free) < total or device_choice.image_problem(group[0], free):
             return None
         for own, count in zip(chosen, counts, strict=True):
             if count:
@@ -165,6 +168,8 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
         returns.return_unstarted(s, container_id, "stopped while waiting for devices", now)
     elif _start(s, spec):
         return
+    elif why := _image_problem(s, spec):
+        container_events.failed(s, container_id, why, now, Exit(None, why, why, is_unfit=True))
     elif why := _shortage(s, spec):
         returns.return_unstarted(s, container_id, why, now)
     elif s.timers.at_s(timer) is None:
@@ -173,6 +178,11 @@ def _advance(s: AgentState, executor: Executor, spec: ContainerSpec, now: Now) -
         if not gpu_peers.group_of(s, spec):
             reason = "waiting for the other members of its gang, or for their GPUs"
         launch_waits.set_reason(s, container_id, reason, now)
+
+
+def _image_problem(s: AgentState, spec: ContainerSpec) -> str:
+    wanted = (name for name in s.devices.kinds if _count(name, spec.holders))
+    return device_choice.image_problem(spec, [d for name in wanted for d in s.devices.known(name)])
 
 
 def _shortage(s: AgentState, spec: ContainerSpec) -> str:
@@ -189,6 +199,7 @@ def _shortage(s: AgentState, spec: ContainerSpec) -> str:
             for each, holder in slots
             if holder is None or holder.terminating or gpu_peers.is_left_over(each, holder)
         ]
+        soon = device_choice.suitable(s, spec, soon)
         problems = ((each.name, each.index, *s.devices.problem(each)) for each in soon)
         missing = [describe_problem(*each) for each in problems if each[-1]]
         if (usable := len(soon) - len(missing)) < (count := _count(resource, holders)):

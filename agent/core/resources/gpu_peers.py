@@ -13,6 +13,7 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.device_pool import MAX_DEVICES, Device, id_of
 from agent.core.state.effects import ContainerSpec
 from agent.core.state.records import Executor
+from mesos_py.model.gpu_models import MODEL_LABEL
 from mesos_py.model.images import has_image
 from mesos_py.model.task_devices import GPU_PEERS_LABEL
 from mesos_py.model.task_units import unit_labels
@@ -27,6 +28,7 @@ class _Group(NamedTuple):
     user: str
     gang: str
     size: int
+    model: str
 
 
 def _group(spec: ContainerSpec) -> _Group | None:
@@ -35,8 +37,8 @@ def _group(spec: ContainerSpec) -> _Group | None:
     labels = {each.key: each.value for each in task.labels.labels}
     if (size := _SIZES.get(labels.get(GPU_PEERS_LABEL, ""))) is None:
         return None
-    gang = unit_labels(task.labels).gang
-    return _Group(spec.framework_id, spec.user, gang, size) if gang else None
+    gang, model = unit_labels(task.labels).gang, labels.get(MODEL_LABEL, "")
+    return _Group(spec.framework_id, spec.user, gang, size, model) if gang else None
 
 
 def group_of(s: AgentState, spec: ContainerSpec) -> list[ContainerSpec]:
