@@ -142,6 +142,10 @@ class GangLayout:
             "LT_NUM_NODES": size,
             # Lightning's single-device strategy would skip that check.
             "PL_TRAINER_STRATEGY": "ddp" if size > 1 else None,
+            # LightningCLI passes all of its defaults to the Trainer, and has variables of its own.
+            "JSONARGPARSE_DEFAULT_ENV": "true",
+            "PL_TRAINER__NUM_NODES": size,
+            "PL_FIT__TRAINER__NUM_NODES": size,
         }
 
     def apply(self, rank: int, task: TaskInfo) -> None:

@@ -55,6 +55,8 @@ def run(cluster, options, command):
         (0, "python world.py trainer", 2),
         (0, "python world.py trainer num_nodes=2 devices=1", 2),
         (2, "torchrun world.py trainer devices=2", 4),
+        (0, "python world.py cli run=1", 2),
+        (0, "python world.py cli run=0", 2),
         (0, "python world.py fabric", 2),
         (0, "fabric run --num-nodes $WORLD_SIZE --node-rank $RANK world.py fabric", 2),
     ],

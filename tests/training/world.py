@@ -48,8 +48,8 @@ def fabric(model, **options):
     return made.global_rank, made.world_size
 
 
-def trainer(model, **options):
-    from lightning import LightningModule, Trainer
+def module_class(model):
+    from lightning import LightningModule
 
     class Module(LightningModule):
         def __init__(self):
@@ -62,9 +62,28 @@ def trainer(model, **options):
         def configure_optimizers(self):
             return torch.optim.SGD(self.parameters(), lr=0.01)
 
+        def train_dataloader(self):
+            return DataLoader(range(12))
+
+    return Module
+
+
+def trainer(model, **options):
+    from lightning import Trainer
+
     made = Trainer(max_steps=3, barebones=True, **options)
-    made.fit(Module(), DataLoader(range(12)))
+    made.fit(module_class(model)())
     return made.global_rank, made.world_size
+
+
+def cli(model, run):
+    from lightning.pytorch.cli import LightningCLI
+
+    arguments = ["fit"] * run + ["--trainer.max_steps=3", "--trainer.barebones=true"]
+    made = LightningCLI(module_class(model), args=arguments, run=bool(run))
+    if not run:
+        made.trainer.fit(made.model)
+    return made.trainer.global_rank, made.trainer.world_size
 
 
 if __name__ == "__main__":

@@ -21,11 +21,13 @@ from agent.core.tasks import container_events, executors, launch_waits, returns
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_devices import describe_problem
+from mesos_py.resources.gpus import is_gpu
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 # How long a launch waits for exiting containers to free its devices.
 WAIT_S: Final = 60.0
+_MPS_PIPES: Final = "CUDA_MPS_PIPE_DIRECTORY"
 
 
 def _count(resource: str, holders: Iterable[pb.TaskInfo | pb.ExecutorInfo]) -> float:
@@ -116,6 +118,10 @@ def _assign(
     spec.devices = tuple(each.name for each in devices if pool.kinds.get(each.resource))
     spec.device_edits = edits_for(pool, devices, spec.container or pb.ContainerInfo(), peers)
     executor.device_env = dict(spec.device_edits.env)
+    if any(map(is_gpu, own)):
+        # An MPS daemon in the default directory would capture the CUDA programs of all tasks.
+        private = f"/tmp/nvidia-mps-{spec.container_id}"
+        executor.device_env[_MPS_PIPES] = spec.command_environment.get(_MPS_PIPES, private)
     spec.command_environment |= executor.device_env
 
 

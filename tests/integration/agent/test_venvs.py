@@ -129,7 +129,8 @@ def test_new_task_gets_a_wheel_that_was_rebuilt_in_an_absolute_folder(tmp_path, 
 
 def test_repeated_task_refuses_a_wheel_that_was_rebuilt_at_the_same_url(tmp_path, step):
     wheel = publish(tmp_path / "built", "lib", "1")
-    assert step(first := requiring(tmp_path / "a", f"lib @ {wheel.as_uri()}"), SHOW).stdout == "1\n"
+    first = requiring(tmp_path / "a", f"lib @ {wheel.as_uri()}")
+    assert step(first, SHOW).stdout == "1\n"
     publish(tmp_path / "built", "lib", "1", "VERSION = 'rebuilt'")
     ended = step(requiring(tmp_path / "b", f"lib @ {wheel.as_uri()}"), SHOW, report(first))
     assert (ended.stdout, "has changed since the first run" in ended.stderr) == ("", True)

@@ -23,6 +23,7 @@ _LAUNCHERS: Final = {
     ("accelerate-launch",): "accelerate launch",
     ("accelerate.commands.launch",): "accelerate launch",
     ("fabric", "run"): "fabric run",
+    ("deepspeed",): "deepspeed",
 }
 _COMMAND_END: Final = re.compile(r"[;&|\n]")
 _WORD: Final = re.compile(r"""[^\s"'=()]+""")
@@ -48,7 +49,14 @@ def _launches(text: str) -> Iterator[tuple[str, list[str]]]:
         for start in range(len(words)):
             for key, launcher in _LAUNCHERS.items():
                 if tuple(names[start : start + len(key)]) == key:
-                    yield launcher, _options(words, start + len(key))
+                    options = _options(words, start + len(key))
+                    # Elsewhere, "deepspeed" can be a package, a strategy or a folder.
+                    if launcher != "deepspeed" or _is_program(words, start):
+                        yield launcher, options
+
+
+def _is_program(words: Sequence[str], position: int) -> bool:
+    return position == 0 or words[position - 1] in ("exec", "run", "-c")
 
 
 def _options(words: Sequence[str], start: int) -> list[str]:
@@ -63,6 +71,9 @@ def _advice(launcher: str, options: list[str], spec: JobSpec) -> str:
         nodes = _value(options, "--nnodes")
         if "--standalone" in options or (nodes.isdecimal() and nodes != str(spec.instances)):
             return "remove --standalone and --nnodes, because the gang tells torchrun its nodes"
+    elif launcher == "deepspeed":
+        if "--no-ssh" not in options:
+            return "start the program with torchrun, which DeepSpeed supports"
     elif launcher == "fabric run":
         if "--num-nodes" not in options or "--node-rank" not in options:
             return (

@@ -36,6 +36,8 @@ def test_launchers_see_each_member_as_a_node_wherever_it_runs(hosts):
         "LOCAL_RANK": "0",
         "PET_RDZV_ENDPOINT": "a:31000",
         "PL_TRAINER_STRATEGY": "ddp",
+        "PL_FIT__TRAINER__NUM_NODES": "2",
+        "JSONARGPARSE_DEFAULT_ENV": "true",
         "TORCHELASTIC_RUN_ID": "mesos-py-31000",
     }
     assert torch_variables(1, hosts).items() >= expected.items()

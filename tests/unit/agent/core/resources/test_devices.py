@@ -107,6 +107,15 @@ def test_gpu_variables_override_the_tasks_only_with_the_devices_flag(
     assert [world.specs()[1].command_environment[name] for name in names] == expected
 
 
+def test_gpu_tasks_share_no_mps_daemon_unless_they_name_its_directory():
+    world, name = make({"gpus": ""}, gpus=3), "CUDA_MPS_PIPE_DIRECTORY"
+    tasks = [with_gpus(command(each)) for each in "abc"]
+    tasks[2].command.environment.variables.add(name=name, value="/run/mps")
+    world.run(*tasks)
+    first, second, third = (each.command_environment[name] for each in world.specs())
+    assert (first != second, third) == (True, "/run/mps")
+
+
 def test_image_task_fails_as_unfit_on_gpus_without_a_cdi_file_while_a_host_task_runs():
     world = make()
     lacking = tuple(replace(each, image_problem="install the toolkit") for each in GPUS)

@@ -19,6 +19,7 @@ def job(command, **fields):
         ("cd src && uv run /opt/bin/torchrun \\\n --nnodes=1 train.py", "remove --standalone"),
         (["sh", "-c", "python -m torch.distributed.run --nnodes 3 train.py"], "and --nnodes"),
         ("accelerate launch train.py --cpu", "accelerate launch --cpu"),
+        ("cd src && deepspeed train.py", "with torchrun"),
         ("fabric run train.py", "--num-nodes $WORLD_SIZE --node-rank $RANK"),
     ],
 )
@@ -36,6 +37,7 @@ def test_launcher_that_ignores_the_gang_is_refused_with_advice(command, advice):
     [
         ("torchrun train.py --standalone", {}),
         ("torchrun --nnodes 2 train.py", {}),
+        ("pip install deepspeed && torchrun train.py --strategy deepspeed", {}),
         ("torchrun --nnodes $WORLD_SIZE train.py", {}),
         ("torchrun -m train; report --standalone", {}),
         ("torchrun --standalone train.py", {"instances": 1}),
