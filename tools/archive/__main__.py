@@ -18,6 +18,7 @@ import click
 import uv
 
 from master.compiled import manifest
+from mesos_py.base.image_tools import BUNDLED_SKOPEO
 from mesos_py.cli.commands.setup.hosts import release
 from mesos_py.version import VERSION
 from tools.archive import binaries
@@ -27,11 +28,15 @@ _FILES: Final = Path(__file__).with_name("files")
 _PROJECT: Final = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
 _PYTHON: Final = (_ROOT / ".python-version").read_text().strip()
 _LIB: Final = f"lib/python{_PYTHON}"
+# Recent builds are statically linked, so they add no libraries to the archive.
+_SKOPEO: Final = "skopeo>=1.22"
 _EXTRAS: Final = ("docker", "notify", "futures")
 # Hosts have their own CA store and GCC runtime. The other packages are unused, or under the GPL.
 _OMITTED_PACKAGES: Final = (
     *("ca-certificates", "libgcc", "libgomp", "_openmp_mutex", "libstdcxx"),
     *("ld_impl", "readline", "tk"),
+    # skopeo must follow the host's settings in /etc/containers.
+    "containers-common",
 )
 _OMITTED_FILES: Final = (
     *("conda-meta", "etc", "share/doc", "share/man", "share/python_compiler_compat", "lib/*.a"),
@@ -53,7 +58,7 @@ def main(extras: tuple[str, ...], output: Path) -> None:
     archive = output / f"mesos-py-{VERSION}-linux-{platform.machine()}.tar.gz"
     with tempfile.TemporaryDirectory(dir=output.absolute()) as scratch:
         root = Path(scratch, f"mesos-py-{VERSION}")
-        click.echo(f"dist: installing Python {_PYTHON} from conda-forge")
+        click.echo(f"dist: installing Python {_PYTHON} and skopeo from conda-forge")
         _install_python(root)
         click.echo("dist: building and installing mesos-py")
         _install_package(root / "python", Path(scratch, "source"), (*_EXTRAS, *extras))
@@ -78,8 +83,10 @@ def _install_python(root: Path) -> None:
     _run(
         *("micromamba", "create", "--quiet", "--yes", "--always-copy", "--no-pyc"),
         *("--prefix", prefix, "--relocate-prefix", f"{release.CURRENT}/python"),
-        *("--override-channels", "--channel", "conda-forge", f"python={_PYTHON}"),
+        *("--override-channels", "--channel", "conda-forge", f"python={_PYTHON}", _SKOPEO),
     )
+    (prefix / BUNDLED_SKOPEO).parent.mkdir(exist_ok=True)
+    (prefix / "bin/skopeo").rename(prefix / BUNDLED_SKOPEO)
     (root / "licenses").mkdir()
     index = [
         f"Each Python package has its license in python/{_LIB}/site-packages/*.dist-info.",

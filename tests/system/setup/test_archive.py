@@ -63,6 +63,16 @@ def test_ssl_and_requests_trust_the_ca_store_of_debian_and_rocky(root, tmp_path,
     assert output.endswith(f"/etc/{store}")
 
 
+def test_archives_skopeo_stands_in_for_that_of_ubuntu_22_04(root, tmp_path):
+    (old := tmp_path / "skopeo").write_text("#!/bin/sh\necho skopeo version 1.4.1\n")
+    old.chmod(0o755)
+    code = "from mesos_py.base.image_tools import find_tool; print(find_tool('skopeo'))"
+    found = run(root / "python/bin/python3", "-c", code, PATH=tmp_path)
+    assert found.startswith(str(root))
+    assert "--sockfd" in run(found, "experimental-image-proxy", "--help")
+    assert list(root.glob("licenses/skopeo/*"))
+
+
 def test_extras_for_a_lab_are_installed(root):
     code = "import apprise, cloudpickle, docker, pyroute2, uv; print(uv.find_uv_bin())"
     assert run(root / "python/bin/python3", "-c", code) == str(root / "python/bin/uv")

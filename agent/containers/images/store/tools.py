@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import re
-import shutil
 import signal
 import sys
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
@@ -22,7 +21,7 @@ from agent.containers.images.store.core.manifests import LayerSource
 from agent.containers.images.store.core.references import Reference, is_loopback
 from mesos_py.base import syscalls
 from mesos_py.base.atomic_files import write_atomically
-from mesos_py.base.image_tools import install_advice, uses_dnf
+from mesos_py.base.image_tools import find_tool, install_advice, uses_dnf
 from mesos_py.errors import Unavailable
 
 _PROGRAMS: Final = ("skopeo", "umoci", "setpriv")
@@ -54,11 +53,11 @@ class Tools:
     def __init__(self, home: Path, insecure_registries: Collection[str]) -> None:
         self._home = home
         self._insecure = insecure_registries
+        self._programs: dict[str, str] = {}
 
     def prepare(self) -> None:
         """Check for the tools and turn off the host's credential helpers. Blocks."""
-        for name in _PROGRAMS:
-            _find(name)
+        self._programs = {name: _find(name) for name in _PROGRAMS}
         override = self._home / ".config/containers/registries.conf.d/no-helpers.conf"
         if not override.exists():
             setting = 'credential-helpers = ["containers-auth.json"]\n'
@@ -76,7 +75,7 @@ class Tools:
     ) -> AsyncIterator[asyncio.subprocess.Process]:
         """Run skopeo's image proxy on the socket `channel`."""
         with self._access(reference, login, "--") as (options, fds):
-            command = [_find("skopeo"), "experimental-image-proxy", *options]
+            command = [self._programs["skopeo"], "experimental-image-proxy", *options]
             streams = {"stdin": channel, "stderr": asyncio.subprocess.DEVNULL}
             async with self._started(command, pass_fds=fds, **streams) as process:
                 yield process
@@ -110,8 +109,8 @@ class Tools:
         self, work: Path, layer: LayerSource, lower: Sequence[Path], max_bytes: int
     ) -> None:
         """Unpack a layer in the directory `work`. Raises Unavailable or ArchiveTooLarge."""
-        command = [sys.executable, "-P", "-s", "-X", "utf8", "-m", unpack.__name__, _find("umoci")]
-        command += [layer.diff_id, str(max_bytes), *map(str, lower)]
+        command = [sys.executable, "-P", "-s", "-X", "utf8", "-m", unpack.__name__]
+        command += [self._programs["umoci"], layer.diff_id, str(max_bytes), *map(str, lower)]
         env = _inherited(_FOR_PYTHON) | {"PYTHONPATH": _python_path()}
         async with self._started(command, cwd=work, env=env) as process:
             _, errors = await process.communicate()
@@ -140,7 +139,7 @@ class Tools:
             yield [f"{prefix}authfile=/proc/self/fd/{fd}", *arguments], [fd]
 
     async def _skopeo(self, arguments: list[str], login: Login | None, fds: list[int]) -> bytes:
-        async with self._started([_find("skopeo"), *arguments], pass_fds=fds) as process:
+        async with self._started([self._programs["skopeo"], *arguments], pass_fds=fds) as process:
             output, errors = await process.communicate()
         if process.returncode != 0:
             reason = error_summary(errors, login) or f"exit status {process.returncode}"
@@ -161,7 +160,7 @@ class Tools:
             "env": _inherited(_INHERITED) | {"HOME": home, "XDG_RUNTIME_DIR": home},
         }
         process = await asyncio.create_subprocess_exec(
-            *(_find("setpriv"), *_TETHER, str(os.getpid()), *command),
+            *(self._programs["setpriv"], *_TETHER, str(os.getpid()), *command),
             umask=0o022,
             start_new_session=True,
             **defaults | options,
@@ -211,9 +210,9 @@ def error_summary(stderr: bytes, login: Login | None) -> str:
 
 
 def _find(tool: str) -> str:
-    if (path := shutil.which(tool)) is None:
+    if (path := find_tool(tool)) is None:
         raise Unavailable(
             f"images need {tool}, which is not on the agent's PATH; "
             f"{install_advice(tool, dnf=uses_dnf())}"
         )
-    return str(Path(path).absolute())
+    return path

@@ -364,10 +364,12 @@ def _image_support(host: Host) -> Iterator[Verdict]:
             steps = "; ".join(install_advice(each, dnf=True) for each in missing)
             fix = f"To use --image-providers, {steps}."
         yield Verdict(WARNING, f"not installed: {', '.join(missing)}", fix)
+    for problem in host.outdated_image_tools:
+        yield Verdict(WARNING, problem, "Upgrade it before you use --image-providers.")
     if not host.has_overlayfs:
         fix = "To use --image-providers, install and load the kernel's overlay module."
         yield Verdict(WARNING, "the kernel has no overlayfs", fix)
-    elif not missing:
+    elif not (missing or host.outdated_image_tools):
         yield Verdict(OK, "has overlayfs and the tools to run images without dockerd")
 
 

@@ -136,3 +136,5 @@ class Host:
     missing_image_tools: Mapping[str, str] = field(default_factory=dict)
     has_overlayfs: bool = True
     uses_dnf: bool = False
+    # For each of these programs that is too old, the versions and how to get a newer one.
+    outdated_image_tools: Sequence[str] = ()

@@ -5,13 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
-import shutil
 import socket
 from pathlib import Path
 
 import psutil
 
-from mesos_py.base.image_tools import DEBIAN_PACKAGES, uses_dnf
+from mesos_py.base.image_tools import DEBIAN_PACKAGES, ToolTooOld, find_tool, uses_dnf
 from mesos_py.cli.commands.doctor.facts import Host, Unknown, Values
 from mesos_py.telemetry.host import disk_values
 
@@ -21,15 +20,17 @@ def inspect_host(work_dir: Path) -> Host:
     # Check the soft limit, because an agent does not raise the limit that it inherits.
     soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     path = work_dir.absolute()
+    missing_tools, outdated_tools = _image_tools()
     return Host(
         str(work_dir),
         _disk(path),
         soft_limit,
         _controllers(),
         _is_read_only(path),
-        _missing_image_tools(),
+        missing_tools,
         _has_overlayfs(),
         uses_dnf=uses_dnf(),
+        outdated_image_tools=outdated_tools,
     )
 
 
@@ -55,12 +56,18 @@ def _is_read_only(path: Path) -> bool:
     return False
 
 
-def _missing_image_tools() -> dict[str, str]:
+def _image_tools() -> tuple[dict[str, str], list[str]]:
+    """Return the package of each missing tool, and a message for each tool that is too old."""
     # Also search the sbin directories, because the agent runs as root and has them on its PATH.
     path = f"{os.environ.get('PATH', os.defpath)}:/usr/local/sbin:/usr/sbin:/sbin"
-    return {
-        tool: name for tool, name in DEBIAN_PACKAGES.items() if not shutil.which(tool, path=path)
-    }
+    missing, outdated = {}, []
+    for tool, package in DEBIAN_PACKAGES.items():
+        try:
+            if find_tool(tool, path) is None:
+                missing[tool] = package
+        except ToolTooOld as error:
+            outdated.append(error.message)
+    return missing, outdated
 
 
 def _has_overlayfs() -> bool:
