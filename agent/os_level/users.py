@@ -5,11 +5,16 @@ from __future__ import annotations
 import contextlib
 import os
 import pwd
+import stat
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from mesos_py.base import syscalls
 from mesos_py.errors import Refused
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.users")
 
 # Accounts rarely change, and a directory service lookup can take seconds.
 _CACHE_TTL_S: Final = 60.0
@@ -76,7 +81,8 @@ class Users:
             entry = pwd.getpwnam(name)
         except KeyError:
             raise Refused(f"user {name!r} does not exist on this agent", user=name) from None
-        groups = os.getgrouplist(name, entry.pw_gid)
+        # SSSD and winbind accept several spellings of a name, but /etc/group lists only this one.
+        groups = os.getgrouplist(entry.pw_name, entry.pw_gid)
         user = User(entry.pw_uid, entry.pw_gid, (entry.pw_uid, entry.pw_gid, groups))
         if entry.pw_uid == self._agent_user.uid:
             # The uid is the same, so switch only to pick up different groups.
@@ -89,15 +95,46 @@ class Users:
                 user=name,
             )
         user = _named(user, entry)
+        _, before = self._cache.get(name, (0.0, None))
+        if not user.home and user != before:
+            log.warning("no home directory; HOME is the sandbox", user=name, home=entry.pw_dir)
         self._prepare(user.uid)
         self._cache[name] = (time.monotonic() + _CACHE_TTL_S, user)
         return user
 
 
 def _named(user: User, entry: pwd.struct_passwd) -> User:
-    # Unlike Path.is_dir, this never raises.
-    exists = os.path.isdir(entry.pw_dir)  # noqa: PTH112
-    return user._replace(name=entry.pw_name, home=entry.pw_dir if exists else "")
+    home = "" if _is_missing(entry.pw_dir, user) else entry.pw_dir
+    return user._replace(name=entry.pw_name, home=home)
+
+
+def _is_missing(home: str, user: User) -> bool:
+    """Return whether a home directory certainly does not exist."""
+    try:
+        found = retry_as(user, lambda: os.stat(home))  # noqa: PTH116
+    except OSError as error:
+        # After any other error, such as a stale NFS handle, the task keeps its home. It is better
+        # that the task fails than that it runs without the user's settings.
+        return isinstance(error, FileNotFoundError | NotADirectoryError)
+    return not stat.S_ISDIR(found.st_mode)
+
+
+def retry_as[T](user: User, access: Callable[[], T]) -> T:
+    """Call `access`, and call it again with the user's file permissions if the agent is denied.
+
+    An NFS server with root_squash treats root as nobody, but may admit the user.
+    """
+    try:
+        return access()
+    except PermissionError:
+        if user.switch is None:
+            raise
+    own = os.geteuid(), os.getegid(), os.getgroups()
+    try:
+        syscalls.set_file_credentials(*user.switch)
+        return access()
+    finally:
+        syscalls.set_file_credentials(*own)
 
 
 def has_capability(number: int) -> bool:

@@ -18,7 +18,7 @@ from typing import Final
 
 from agent.containers.images.binds import Bind
 from agent.os_level.sandbox import closing
-from agent.os_level.users import User
+from agent.os_level.users import User, retry_as
 from mesos_py.base import syscalls
 from mesos_py.errors import InvalidValue
 
@@ -94,24 +94,9 @@ def _open_below(base: str | Path, beneath: str, resolve: int = syscalls.RESOLVE_
         return syscalls.open_path(root, beneath, resolve)
 
 
-def _open_as(credentials: tuple[int, int, list[int]], bind: Bind) -> int:
-    own = os.geteuid(), os.getegid(), os.getgroups()
-    try:
-        syscalls.set_file_credentials(*credentials)
-        return _open_below(bind.base, bind.beneath)
-    finally:
-        syscalls.set_file_credentials(*own)
-
-
 def _open(bind: Bind, user: User) -> int:
     try:
-        try:
-            return _open_below(bind.base, bind.beneath)
-        except PermissionError:
-            if user.switch is None:
-                raise
-            # An NFS server with root_squash treats root as nobody, but may admit the user.
-            return _open_as(user.switch, bind)
+        return retry_as(user, lambda: _open_below(bind.base, bind.beneath))
     except OSError as error:
         reason = f"cannot be mounted: {error.strerror}"
         if error.errno == errno.ELOOP:
