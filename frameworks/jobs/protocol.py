@@ -15,7 +15,7 @@ INPUT_LEASE_S: Final = 600.0
 # many times per second.
 LEASE_SLACK_S: Final = 5.0
 # The principals that can be written in NAME@OWNER.
-OWNER: Final = re.compile(r"[A-Za-z0-9._@-]{1,100}")
+OWNER: Final = re.compile(r"[A-Za-z0-9._@\\+-]{1,100}")
 _NAME: Final = re.compile(rf"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*(@({OWNER.pattern})?)?")
 
 

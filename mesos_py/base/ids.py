@@ -39,6 +39,18 @@ def check_id(field: str, value: str) -> str:
     return value
 
 
+def check_user_name(value: str) -> str:
+    """Return a user name that can be part of a key, or raise InvalidValue.
+
+    The rules are those of an id, except that winbind's names, such as AD\\ann, have a backslash.
+    """
+    try:
+        check_id("user", value.replace("\\", "_"))
+    except InvalidValue as error:
+        raise InvalidValue("user", value, error.reason.removesuffix(" or backslash")) from None
+    return value
+
+
 def check_text(field: str, value: object) -> str:
     """Return `value` if it is a string that can be encoded as UTF-8, or raise InvalidValue."""
     if not isinstance(value, str):

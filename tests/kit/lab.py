@@ -24,6 +24,8 @@ JUPYTER = Path(__file__).parents[2] / ".cache" / "jupyter"
 # Minimal virtual machines omit these options, which systemd and Docker use.
 USUAL_DEVPTS = 'mount -t devpts -o gid=5,mode=620,ptmxmode=666 devpts /dev/pts; exec "$@"'
 UIDS = {"ann": 61001, "ben": 61002}
+# Accounts as SSSD and winbind present them. The principal ann may run tasks as these too.
+DOMAIN_UIDS = {"ann@ad.example.org": 1987601105, "AD\\nina": 1987601106}
 
 
 def with_mounts(mounts):
@@ -83,7 +85,7 @@ class Lab:
         self.machine, self.cluster, top = machine, cluster, cluster.directory
         self.gpus, self.homes, self.jupyter = FakeDevices(top / "gpus", 2), top / "homes", top / "j"
         accounts = Path("/etc/passwd").read_text()
-        for name, uid in UIDS.items():
+        for name, uid in (UIDS | DOMAIN_UIDS).items():
             accounts += f"{name}:*:{uid}:100::{self.homes / name}:/bin/bash\n"
             (self.homes / name).mkdir(0o700, parents=True)
             os.chown(self.homes / name, uid, 100)
@@ -128,7 +130,8 @@ def open_lab(**flags):
         cluster.authority.issue_daemon("master", "master", ["127.0.0.1", networks.ADDRESS])
         for name in UIDS:
             cluster.authority.issue_certificate(name)
-            cluster.authority.grant(name, grants.user_grants(name, ["*"], [name]))
+            users = [name, *(DOMAIN_UIDS if name == "ann" else ())]
+            cluster.authority.grant(name, grants.user_grants(name, ["*"], users))
         with cluster:
             lab = Lab(machine, cluster, **flags)
             try:

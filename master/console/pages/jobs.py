@@ -144,7 +144,7 @@ async def _extend(query: Query, status: Json, duration: str) -> Json:
 
 def _path(query: Query) -> str:
     # Validate the name, because a suffix such as ":stop" would select a different route.
-    if not re.fullmatch(r"[A-Za-z0-9._/@-]+", name := query.required("name")):
+    if not re.fullmatch(r"[A-Za-z0-9._/@\\+-]+", name := query.required("name")):
         raise InvalidValue("name", name, "is not a job name")
     return f"/jobs/{name}"
 

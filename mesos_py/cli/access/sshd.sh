@@ -1,13 +1,18 @@
 # Serve one SSH connection on stdin and stdout, as the task's user.
 # Arguments: the login name, the client's public key, and the text of login.sh.
 fail() {
-    echo "mesos-py ssh: $*" >&2
+    # Unlike echo, printf leaves the backslash in a name such as AD\nina alone.
+    printf 'mesos-py ssh: %s\n' "$*" >&2
     exit 1
 }
 sshd=$(PATH=/usr/sbin:/usr/local/sbin:$PATH command -v sshd) ||
     fail "the task has no sshd; install openssh-server on its agent, or in its image"
 user=$(id -un) || exit
-[ "$1" = "$user" ] || fail "the task runs as $user, not as $1; put $user@ before the host name"
+# A directory service accepts several spellings of a name, such as ANN@AD.EXAMPLE.ORG.
+[ "$1" = "$user" ] || [ "$(id -un -- "$1" 2>/dev/null)" = "$user" ] ||
+    fail "the task runs as $user, not as $1; put $user@ before the host name"
+# sshd would read ann@ad.example.org as USER@HOST, and has no escape, so "?" stands for the "@".
+allowed=$(printf '%s\n' "$user" | sed 's/[^A-Za-z0-9_.-]/?/g')
 case $(getent passwd "$user" 2>/dev/null) in
 */nologin | */false) fail "the account $user has no login shell, which sshd needs" ;;
 esac
@@ -45,6 +50,6 @@ advice="mesos-py ssh: a terminal needs the agent's /dev/pts mounted with gid=5,m
 exec 6>&1
 "$sshd" -i -e -f /dev/null -h "$files/3" -o "AuthorizedKeysFile $files/4" \
     -o "ForceCommand exec /bin/sh $files/5" -o "Subsystem sftp $sftp/sftp-server" \
-    -o "AllowUsers $user" -o "AuthenticationMethods publickey" -o "StrictModes no" \
+    -o "AllowUsers $allowed" -o "AuthenticationMethods publickey" -o "StrictModes no" \
     -o "PrintMotd no" -o "LogLevel FATAL" -o "AcceptEnv *" -o "MaxSessions 64" 2>&1 >&6 |
     sed "s|^chown(/dev/pts/.*|$advice|" >&2

@@ -56,7 +56,7 @@ class Admission:
         if name in self.revoked:
             raise Forbidden(f"the operator has revoked the account {name}")
         # A resource plan cannot name a role that contains these characters.
-        part = name.replace(".", "_").replace("@", "_")
+        part = re.sub(r"[.@\\+]", "_", name)
         roles = [self.groups[each].replace(USER, part) for each in self.admitted(groups)]
         if not roles:
             listed = ", ".join(self.groups) or "there are none"

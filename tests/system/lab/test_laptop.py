@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 
 from tests.kit.browser import chromium
 from tests.kit.devices import parse_probe
-from tests.kit.lab import JUPYTER, NEEDS
+from tests.kit.lab import DOMAIN_UIDS, JUPYTER, NEEDS
 from tests.kit.local import LIMIT_S, MESOS_PY
 from tests.kit.waiting import gone, until
 
@@ -38,6 +38,15 @@ def test_ssh_scp_and_rsync_work_with_the_variables_and_gpu_of_the_shell(lab):
         terminal.type(SERVER.format(8001) + "\r")
         assert "copy" in ann.fetch("http://127.0.0.1:9001/")
     assert "runs as ann, not as ben" in ann.run("ssh", "ben@dev.mesos", "true").err
+
+
+def test_ssh_and_scp_work_for_the_accounts_of_a_domain(lab):
+    (lab.ann.files / "data").write_text("42")
+    for name, uid in DOMAIN_UIDS.items():
+        number = lab.ann.cli("shell", "--detach", "--name", f"dev{uid}", "--user", name)
+        lab.ann.output("scp", f"-oUser={name}", "data", f"{number}.mesos:~/copy")
+        assert (lab.homes / name / "copy").stat().st_uid == uid
+        assert lab.ann.output("ssh", f"{name}@{number}.mesos", "id -un") == name
 
 
 @pytest.mark.extended

@@ -18,7 +18,7 @@ from frameworks.jobs.core.state.records import Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
 from frameworks.jobs.protocol import FieldWarning
-from mesos_py.base.ids import check_id
+from mesos_py.base.ids import check_user_name
 from mesos_py.builders.secrets import secret_variable
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue, TooLarge
@@ -51,7 +51,7 @@ def version_from(
     secrets = body.get("secrets", {})
     if not isinstance(secrets, dict) or secrets.keys() - {"env", "files", "registry_config"}:
         raise InvalidValue("secrets", "***", "must be a table with env, files and registry_config")
-    version = Version(0, 0, body["job"], owner, role, check_id("user", user))
+    version = Version(0, 0, body["job"], owner, role, check_user_name(user))
     version.secret_env = _secrets("env", secrets, spec.task.secret_env, (old or version).secret_env)
     version.secret_files = _secrets(
         "files", secrets, spec.task.secret_files, (old or version).secret_files

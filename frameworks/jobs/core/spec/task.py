@@ -23,7 +23,7 @@ from frameworks.jobs.core.spec.rules import Rules, parse_rules
 from frameworks.jobs.core.spec.sidecars import Process, parse_processes
 from frameworks.jobs.core.spec.templates import Template, parse_templates
 from frameworks.jobs.core.spec.volume import Volume, named_volumes, parse_volumes
-from mesos_py.base.ids import check_id
+from mesos_py.base.ids import check_user_name
 from mesos_py.builders import containers, tasks
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
@@ -135,7 +135,7 @@ def parse_task(job: Mapping[str, Any]) -> TaskSpec:
     return TaskSpec(
         command=job_fields.command("command", job.get("command")) if has_command else None,
         size=charged_size(job_fields.resources(job)),
-        user=check_id("user", fields.name("user", job["user"])) if "user" in job else None,
+        user=check_user_name(fields.name("user", job["user"])) if "user" in job else None,
         env=env,
         uris=fields.items("uris", job.get("uris", []), _MAX_ENTRIES, _uri),
         container=_container(job, network),

@@ -17,6 +17,7 @@ from mesos_py.security.directory.cluster import ClusterDirectory
 from mesos_py.security.joining import issuer, requests
 from mesos_py.security.logins import vouching
 from mesos_py.security.logins.admission import MAX_ACCOUNTS, Admission
+from mesos_py.security.logins.names import checked_account
 from mesos_py.security.tls import certificates, chains
 from mesos_py.v1.security_pb2 import Account, Summary
 
@@ -158,6 +159,11 @@ def test_token_for_named_agents_serves_no_other_name(tmp_path):
 
 def test_role_of_an_account_with_a_dot_is_one_that_a_plan_can_name():
     assert acls().admission.roles_for("j.doe@uni", ["lab"]) == ["j_doe_uni"]
+
+
+@pytest.mark.parametrize("name", ["AD\\ann", "AD+ann"])
+def test_winbind_account_is_valid_and_has_a_role_that_a_plan_can_name(name):
+    assert acls().admission.roles_for(checked_account("user", name), ["lab"]) == ["AD_ann"]
 
 
 def test_account_that_a_standby_does_not_know_yet_connects_without_any_right():
