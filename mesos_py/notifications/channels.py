@@ -16,7 +16,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 _DOMAIN: Final = re.compile(r"[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63}){0,8}")
 # Excludes "%", "!" and quotes, with which a mail server could be told to relay to another domain.
 _ADDRESS: Final = re.compile(rf"[A-Za-z0-9_][A-Za-z0-9_.+-]{{0,63}}@{_DOMAIN.pattern}")
-_MAIL_KEYS: Final = ("domain", "allowed_domains", "addresses")
+_MAIL_KEYS: Final = ("domain", "allowed_domains", "addresses", "account_domains")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +28,8 @@ class Channel:
     domain: str = ""
     allowed_domains: tuple[str, ...] = ()
     addresses: Mapping[str, str] = field(default_factory=dict)
+    # The directory domains whose accounts get their mail in `domain`.
+    account_domains: tuple[str, ...] = ()
 
     @property
     def is_mail(self) -> bool:
@@ -38,14 +40,25 @@ class Channel:
         """Return the permitted address for a user name or an address. Raises InvalidValue."""
         if who in self.addresses or who in self.addresses.values():
             return self.addresses.get(who, who)
-        if "@" not in who and not self.domain:
+        name = self._without_account_domain(who)
+        if "\\" in name or ("@" not in name and not self.domain):
             raise InvalidValue(where, who, f"has no address in the channel {self.name!r}")
-        address = _address(where, who if "@" in who else f"{who}@{self.domain}")
+        address = _address(where, name if "@" in name else f"{name}@{self.domain}")
         allowed = [each for each in (self.domain, *self.allowed_domains) if each]
         if address.partition("@")[2].lower() not in allowed:
             reason = f"is not in an allowed domain ({', '.join(allowed) or 'there is none'})"
             raise InvalidValue(where, who, reason)
         return address
+
+    def _without_account_domain(self, who: str) -> str:
+        """Return "ann" for ann@DOMAIN, DOMAIN\\ann or DOMAIN+ann, if DOMAIN is an account domain.
+
+        Other names stay whole, because ann in another domain may be another person.
+        """
+        for domain in map(re.escape, self.account_domains):
+            if match := re.fullmatch(rf"([^@]+)@{domain}|{domain}[\\+]([^@]+)", who, re.IGNORECASE):
+                return match[1] or match[2]
+        return who
 
 
 def route(channels: Mapping[str, Channel], via: str, to: str, owner: str) -> tuple[Channel, str]:
@@ -102,6 +115,7 @@ def _channel(name: str, value: object) -> Channel:
         _domain(f"{where}.domain", given["domain"]) if "domain" in given else "",
         fields.items(f"{where}.allowed_domains", given.get("allowed_domains", []), 100, _domain),
         {user: _address(f"{where}.addresses.{user}", each) for user, each in listed.items()},
+        fields.items(f"{where}.account_domains", given.get("account_domains", []), 100, _domain),
     )
     if not channel.is_mail:
         fields.refuse(given, _MAIL_KEYS, "needs a mailto:// or mailtos:// URL", f"{where}.")

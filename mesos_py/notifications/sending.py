@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
@@ -13,6 +13,9 @@ from mesos_py.notifications.channels import FLAG, HIDDEN, Channel, parse_channel
 
 if TYPE_CHECKING:
     from apprise import NotifyBase
+
+# Apprise gives a webhook only 4 s to answer. A slower one would get the message again at each retry.
+_ANSWER_TIMEOUT_S: Final = 30.0
 
 
 def read_checked(path: Path) -> str:
@@ -59,6 +62,8 @@ def _service(channel: Channel, address: str) -> NotifyBase:
             reason = "must set no recipient or format, because each owner gets plain text"
             raise InvalidValue(where, HIDDEN, reason)
         settings |= {"targets": [address] if address else [], "format": "text"}
+    if settings:
+        settings.setdefault("rto", _ANSWER_TIMEOUT_S)
     # Stay in the caller's thread, because a hanging server could fill Apprise's shared pool.
     asset = apprise.AppriseAsset(app_id="mesos-py", async_mode=False, service_timeout=0)
     if not settings or (service := apprise.Apprise.instantiate(settings, asset)) is None:

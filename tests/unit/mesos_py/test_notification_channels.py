@@ -6,7 +6,7 @@ import pytest
 
 from mesos_py.errors import InvalidValue
 from mesos_py.notifications import sending
-from mesos_py.notifications.channels import parse_channels, route
+from mesos_py.notifications.channels import Channel, parse_channels, route
 
 # Apprise imports this module.
 pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")
@@ -61,3 +61,23 @@ def test_recipient_selects_the_mail_channel_and_its_address(to, address):
     more = "addresses.bob = 'b@home.example'\nallowed_domains = ['uni.example']\n"
     channels = parse_channels(f"default = 'chat'\n{MAIL}{DOMAIN}{more}{CHAT}", "file")
     assert route(channels, "", to, "ann") == (channels["mail" if to else "chat"], address)
+
+
+DIRECTORY = f"{MAIL}{DOMAIN}account_domains = ['ad.lab.example', 'AD']\n"
+
+
+@pytest.mark.parametrize("owner", ["ann@ad.lab.example", "AD\\ann", "AD+ann", "ann@lab.example"])
+def test_owner_in_an_account_domain_gets_mail_in_the_channels_domain(owner):
+    assert route(parse_channels(DIRECTORY, "file"), "", "", owner)[1] == "ann@lab.example"
+
+
+@pytest.mark.parametrize("owner", ["ann@students.lab.example", "STUDENTS\\ann"])
+def test_namesake_in_another_domain_has_no_address(owner):
+    with pytest.raises(InvalidValue, match=r"allowed domain|has no address"):
+        route(parse_channels(DIRECTORY, "file"), "", "", owner)
+
+
+@pytest.mark.parametrize(("query", "timeout_s"), [("", 30), ("?rto=2", 2)])
+def test_webhook_has_30_seconds_to_answer_unless_its_url_sets_a_timeout(query, timeout_s):
+    channel = Channel("chat", f"json://127.0.0.1/{query}")
+    assert sending._service(channel, "").socket_read_timeout == timeout_s
