@@ -10,6 +10,7 @@ import contextlib
 import errno
 import os
 import stat
+import unicodedata
 from collections.abc import Callable, Iterator
 from itertools import dropwhile
 from pathlib import Path
@@ -22,6 +23,10 @@ from mesos_py.model.sandbox_archive import MAX_DEPTH, Kind, Record, malformed
 
 # Excludes the setuid, setgid and sticky bits.
 _PERMISSIONS: Final = 0o777
+_NAME_CLASH: Final = (
+    "has a name that this file system cannot tell from another in the folder; "
+    "copy it separately, under a new name"
+)
 
 
 class Placement:
@@ -129,11 +134,19 @@ class Extractor:
                 os.fchmod(fd, wanted | stat.S_IWUSR)
             self._placement.enter(Path(path), is_new=mode is None)
             kinds = Kind.FILE, Kind.DIRECTORY, Kind.LINK, Kind.MISSING, Kind.END
+            siblings: dict[str, list[bytes]] = {}
             while (child := self._next(*kinds)).kind is not Kind.END:
                 name = os.fsdecode(child.name)
                 if name in ("", ".", "..") or "/" in name or "\0" in name:
                     raise malformed(f"{shown(name)} is not a file name")
-                self._entry(child, fd, f"{path}/{name}", depth + 1)
+                # On macOS, X.npy and x.npy are one file, so the second would replace the first.
+                similar = siblings.setdefault(unicodedata.normalize("NFD", name).casefold(), [])
+                if any(_is_same_entry(fd, each, child.name) for each in similar):
+                    self._warn(f"{path}/{name}", _NAME_CLASH)
+                    self._skip(child)
+                else:
+                    similar.append(child.name)
+                    self._entry(child, fd, f"{path}/{name}", depth + 1)
         finally:
             # Set the mode even after an interruption, because a repeated `cp` does not change the
             # mode of an existing directory.
@@ -142,6 +155,23 @@ class Extractor:
                     os.fchmod(fd, wanted)
             finally:
                 os.close(fd)
+
+    def _skip(self, record: Record) -> None:
+        """Discard the records of an entry's content."""
+        containers = (Kind.FILE, Kind.DIRECTORY)
+        unfinished = int(record.kind in containers)
+        while unfinished:
+            kind = self._next(*Kind).kind
+            unfinished += (kind in containers) - (kind in (Kind.END, Kind.ABORT))
+
+
+def _is_same_entry(parent: int, first: bytes, second: bytes) -> bool:
+    """Return whether the file system takes two different names for the same file."""
+    try:
+        found = [os.stat(name, dir_fd=parent, follow_symlinks=False) for name in (first, second)]
+    except FileNotFoundError:
+        return False
+    return first != second and os.path.samestat(*found)
 
 
 def _stays_inside(target: bytes, depth: int) -> bool:
