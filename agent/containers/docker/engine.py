@@ -102,6 +102,7 @@ class Engine:
             cgroup_driver=str(info.get("CgroupDriver", "")),
             has_init=bool(info.get("InitBinary")),
             cdi_spec_dirs=tuple(map(os.path.realpath, info.get("CDISpecDirs") or ())),
+            has_selinux="name=selinux" in (info.get("SecurityOptions") or ()),
         )
         self._session = aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(str(self._settings.socket), limit=0),

@@ -83,6 +83,8 @@ class Dockerd:
     has_init: bool = True
     # Where dockerd reads CDI files, with links resolved. Empty if CDI is unsupported or disabled.
     cdi_spec_dirs: tuple[str, ...] = ()
+    # Whether dockerd gives containers SELinux labels, as with --selinux-enabled.
+    has_selinux: bool = False
 
 
 class UnsupportedDocker(Exception):

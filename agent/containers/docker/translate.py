@@ -120,6 +120,8 @@ def create_request(
         request.host["extra_hosts"] = names | request.host.get("extra_hosts", {})
     devices.apply(request, spec, dockerd)
     _bound_pids(request, settings)
+    if dockerd.has_selinux:
+        _omit_selinux_label(request)
     if confined:
         _confine(request, info, host)
     return request
@@ -128,6 +130,17 @@ def create_request(
 def is_confined(settings: DockerSettings, uid: int) -> bool:
     """Return whether a user's containers must be limited to that user's privileges on the host."""
     return settings.isolate_users and settings.switch_user and uid != 0
+
+
+def _omit_selinux_label(request: CreateRequest) -> None:
+    """Run the container without a label, as on runc, unless the task has chosen one.
+
+    A labelled container cannot use its sandbox, volumes or executor socket. Relabelling those would
+    change the labels of users' own directories, and does not work on NFS.
+    """
+    options = request.host.setdefault("security_opt", [])
+    if not any(each.startswith("label") for each in options):
+        options.append("label=disable")
 
 
 def _require_unprivileged(docker: Docker, network_mode: str) -> None:

@@ -393,3 +393,17 @@ def test_isolate_users_flag_rejects_docker_user_overrides_and_sandbox_relative_m
     for container in (as_root, relative):
         assert "--isolate-users" in refusal(container, isolate_users=True)
         assert "security_opt" not in of_container(container).host
+
+
+@pytest.mark.parametrize("has_selinux", [False, True])
+def test_container_runs_without_a_label_only_if_dockerd_uses_selinux(has_selinux):
+    made = request(dockerd=Dockerd(has_selinux=has_selinux))
+    assert ("label=disable" in made.host.get("security_opt", ())) == has_selinux
+
+
+def test_selinux_label_that_a_privileged_task_chose_is_kept():
+    container = container_info()
+    container.docker.parameters.add(key="security-opt", value="label=type:svirt_apache_t")
+    spec = container_spec(container=container)
+    made = request(spec, dockerd=Dockerd(has_selinux=True), privileged=True, isolate_users=False)
+    assert made.host["security_opt"] == ["label=type:svirt_apache_t"]
