@@ -57,6 +57,8 @@ log = logs.get("master.registry")
 # The registry is a sibling of the election path, whose children must all be candidates.
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16
+# kazoo writes a byte to a blocking socket for each request, and reads none while disconnected. With
+# Linux's default buffer size, the 279th request would block the event loop.
 _READS_PER_BATCH: Final = 200
 _PEEK_ATTEMPTS: Final = 10
 _FIRST_RETRY_S: Final = 0.05
