@@ -14,7 +14,7 @@ from mesos_py.notifications.channels import FLAG, HIDDEN, Channel, parse_channel
 if TYPE_CHECKING:
     from apprise import NotifyBase
 
-# Apprise gives a webhook only 4 s to answer. A slower one would get the message again at each retry.
+# Apprise gives a webhook only 4 s to answer. A slower one would get a duplicate at each retry.
 _ANSWER_TIMEOUT_S: Final = 30.0
 
 

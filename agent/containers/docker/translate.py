@@ -120,8 +120,7 @@ def create_request(
         request.host["extra_hosts"] = names | request.host.get("extra_hosts", {})
     devices.apply(request, spec, dockerd)
     _bound_pids(request, settings)
-    if dockerd.has_selinux:
-        _omit_selinux_label(request)
+    _omit_selinux_label(request, dockerd)
     if confined:
         _confine(request, info, host)
     return request
@@ -132,15 +131,15 @@ def is_confined(settings: DockerSettings, uid: int) -> bool:
     return settings.isolate_users and settings.switch_user and uid != 0
 
 
-def _omit_selinux_label(request: CreateRequest) -> None:
+def _omit_selinux_label(request: CreateRequest, dockerd: Dockerd) -> None:
     """Run the container without a label, as on runc, unless the task has chosen one.
 
     A labelled container cannot use its sandbox, volumes or executor socket. Relabelling those would
     change the labels of users' own directories, and does not work on NFS.
     """
-    options = request.host.setdefault("security_opt", [])
-    if not any(each.startswith("label") for each in options):
-        options.append("label=disable")
+    options = request.host.get("security_opt", [])
+    if dockerd.has_selinux and not any(each.startswith("label") for each in options):
+        request.host["security_opt"] = [*options, "label=disable"]
 
 
 def _require_unprivileged(docker: Docker, network_mode: str) -> None:
