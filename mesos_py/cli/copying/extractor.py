@@ -167,11 +167,10 @@ class Extractor:
 
 def _is_same_entry(parent: int, first: bytes, second: bytes) -> bool:
     """Return whether the file system takes two different names for the same file."""
-    try:
-        found = [os.stat(name, dir_fd=parent, follow_symlinks=False) for name in (first, second)]
-    except FileNotFoundError:
+    if first == second or any(_existing_mode(parent, name) is None for name in (first, second)):
         return False
-    return first != second and os.path.samestat(*found)
+    # Inode numbers cannot tell, because FUSE gives each spelling of a name its own.
+    return not {os.fsdecode(first), os.fsdecode(second)} <= set(os.listdir(parent))
 
 
 def _stays_inside(target: bytes, depth: int) -> bool:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesos_py.base.ids import MasterIds, check_id, check_role
+from mesos_py.base.ids import MasterIds, check_id, check_role, check_user_name
 from mesos_py.errors import InvalidValue
 
 
@@ -72,3 +72,9 @@ def test_generated_ids_follow_the_mesos_format():
     assert [ids.agent_id(), ids.agent_id()] == ["m-S0", "m-S1"]
     assert [ids.offer_id(), ids.offer_id()] == ["m-O0", "m-O1"]
     assert ids.uuid() == b"u" * 16
+
+
+def test_user_name_may_have_a_backslash_but_no_slash():
+    assert check_user_name("AD\\ann") == "AD\\ann"
+    with pytest.raises(InvalidValue, match=r"must not contain a slash$"):
+        check_user_name("AD/ann")

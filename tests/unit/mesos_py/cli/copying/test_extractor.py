@@ -43,8 +43,10 @@ def extract(tmp_path, *entries):
 
 
 def test_names_that_differ_in_case_are_both_copied_on_linux(tmp_path):
-    copied = extract(tmp_path, file("X.npy", b"1"), file("x.npy", b"2"))
-    assert copied == ([], {"X.npy": b"1", "x.npy": b"2"})
+    # The second copy finds both names in place.
+    for data in (b"2", b"3"):
+        copied = extract(tmp_path, file("X.npy", b"1"), file("x.npy", data))
+        assert copied == ([], {"X.npy": b"1", "x.npy": data})
 
 
 @pytest.mark.parametrize(
