@@ -123,6 +123,7 @@ def create_request(
     devices.apply(request, spec, dockerd)
     devices.require_rdma_access(request, spec)
     _bound_pids(request, settings)
+    _omit_selinux_label(request, dockerd)
     if confined:
         _confine(request, info, host)
     return request
@@ -131,6 +132,17 @@ def create_request(
 def is_confined(settings: DockerSettings, uid: int) -> bool:
     """Return whether a user's containers must be limited to that user's privileges on the host."""
     return settings.isolate_users and settings.switch_user and uid != 0
+
+
+def _omit_selinux_label(request: CreateRequest, dockerd: Dockerd) -> None:
+    """Run the container without a label, as on runc, unless the task has chosen one.
+
+    A labelled container cannot use its sandbox, volumes or executor socket. Relabelling those would
+    change the labels of users' own directories, and does not work on NFS.
+    """
+    options = request.host.get("security_opt", [])
+    if dockerd.has_selinux and not any(each.startswith("label") for each in options):
+        request.host["security_opt"] = [*options, "label=disable"]
 
 
 def _require_unprivileged(docker: Docker, network_mode: str) -> None:
