@@ -25,7 +25,7 @@ TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
     hpcc httperf iproute2 libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin
     prometheus python3-http-parser python3-marathon runc slurm-wlm slurm-wlm-torque systemd wrk zookeeper
-    docker-registry gcc openssh-server postgresql python3-dev rsync skopeo sudo tini tmux umoci zstd
+    docker-registry gcc openssh-server postgresql python3-dev rsync skopeo sudo tini tmux ufw umoci zstd
 )
 # What `make test-slurm` also needs, for Slurm's accounting.
 SLURM_PACKAGES=(mariadb-server slurmdbd)

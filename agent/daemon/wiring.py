@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING
 
 import grpc.aio
 
+from agent import security
+from agent.api.connectivity import ConnectivityService
 from agent.api.executor_service import ExecutorServer, ExecutorService
 from agent.api.executor_streams import ExecutorStreams
 from agent.api.files import FileService
@@ -59,10 +61,11 @@ from agent.volumes.eraser import Eraser
 from agent.volumes.links import VolumeLinks
 from agent.volumes.manager import VolumeManager
 from agent.volumes.store import VolumeStore
+from mesos_py.base.address import Address
 from mesos_py.base.clock import Now, SystemClock
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
 from mesos_py.config import mesos_compat
-from mesos_py.v1 import agent_pb2_grpc
+from mesos_py.v1 import agent_pb2_grpc, connectivity_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:
@@ -376,7 +379,7 @@ def _add_task_services(
     launcher: Launcher,
     docker: DockerLauncher | None,
 ) -> None:
-    """Add the services for the files, stdin, streams and history of tasks."""
+    """Add the services for the files, stdin, streams, history and connections of tasks."""
     agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
     writers = [each.stdin for each in (launcher, docker) if each is not None]
     stdin = InputService(core.find_task, writers, files.output.expect_echo, base.logins)
@@ -385,3 +388,11 @@ def _add_task_services(
     http.streams.open(core.state, Terminals(core.state, files, stdin), ports)
     history = HistoryService(base.history, core.state, base.logins)
     agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)
+    connectivity = ConnectivityService(core.state, base.logins, lambda: _master_ports(base))
+    connectivity_pb2_grpc.add_AgentConnectivityServicer_to_server(connectivity, server)
+
+
+def _master_ports(base: Foundation) -> list[Address]:
+    """Return the masters' gRPC addresses, unless ZooKeeper has them, and those for renewals."""
+    listed = [] if "://" in base.flags.master else base.masters.addresses()
+    return [*listed, *security.master_http_addresses(base.flags, base.masters)]

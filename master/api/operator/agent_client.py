@@ -52,6 +52,10 @@ class AgentChannels:
             channel = self._channels[address] = rpc.open_channel(address, self._identity)
         return channel
 
+    def open_temporary(self, agent: Agent) -> grpc.aio.Channel:
+        """Open a channel that is not cached, and that the caller must close."""
+        return rpc.open_channel(address_of(agent), self._identity)
+
     async def read_history(
         self, agent: Agent, query: history_pb2.AgentQuery
     ) -> history_pb2.AgentPage:
@@ -59,7 +63,7 @@ class AgentChannels:
         address = address_of(agent)
         # Use a temporary channel. A new leader reads every agent's history, so cached channels
         # would leave a connection open to every agent.
-        async with rpc.open_channel(address, self._identity) as channel:
+        async with self.open_temporary(agent) as channel:
             stub: agent_pb2_grpc.AgentHistoryAsyncStub = agent_pb2_grpc.AgentHistoryStub(channel)
             try:
                 return await stub.ReadHistory(
@@ -93,7 +97,7 @@ class UsageRelay:
     """A client that gathers container resource usage from agents."""
 
     def __init__(self, channels: AgentChannels) -> None:
-        self._channels = channels
+        self.channels = channels
 
     async def usage(
         self, c: Cluster, call: op.Call.GetUsage, caller: Caller = UNRESTRICTED
@@ -110,7 +114,7 @@ class UsageRelay:
         ):
             raise NotFound("framework", framework_id)
         agents = _select_agents(c, call.agent_id.value, framework_id)
-        await self._channels.prune(c.agents.values())
+        await self.channels.prune(c.agents.values())
         semaphore = asyncio.Semaphore(MAX_PARALLEL)
         response = Usage()
         capacity = MAX_CONTAINERS
@@ -143,7 +147,7 @@ class UsageRelay:
         if not agent.connected:
             return Unavailable(f"{name} is not connected")
         stub: agent_operator_pb2_grpc.AgentOperatorServiceAsyncStub = (
-            agent_operator_pb2_grpc.AgentOperatorServiceStub(self._channels.channel_for(agent))
+            agent_operator_pb2_grpc.AgentOperatorServiceStub(self.channels.channel_for(agent))
         )
         call = agent_operator_pb2.Call(type=agent_operator_pb2.Call.GET_CONTAINERS)
         try:

@@ -340,6 +340,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         mutates=False,
         payload_optional=True,
     ),
+    op.Call.CHECK_CONNECTIVITY: CallSpec(
+        lambda service, *_: service.queries.check_connectivity(),
+        requires=permissions.always(Action.GET_ENDPOINTS, METRICS),
+        mutates=False,
+    ),
     op.Call.DRAIN_AGENT: CallSpec(
         lambda service, call, _: service.maintenance.drain(call),
         requires=permissions.draining,

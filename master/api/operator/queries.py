@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from master.api.operator import lookups, past_usage
+from master.api.operator import connectivity, lookups, past_usage
 from master.api.operator.agent_client import UsageRelay
 from master.api.operator.explain import explain_framework, explain_role, explain_task, hide_others
 from master.api.operator.visibility import Visibility
@@ -56,6 +56,10 @@ class Queries:
     async def get_usage(self, call: op.Call, caller: Caller) -> op.Response:
         response = await self._usage.usage(self._shell.core.cluster, call.get_usage, caller)
         return op.Response(type=op.Response.GET_USAGE, get_usage=response)
+
+    async def check_connectivity(self) -> op.Response:
+        report = await connectivity.check(self._shell.core.cluster, self._usage.channels)
+        return op.Response(type=op.Response.CHECK_CONNECTIVITY, check_connectivity=report)
 
     async def explain(self, call: op.Call, caller: Caller) -> op.Response:
         c, now, view = self._shell.core.cluster, self._shell.now(), Visibility(caller)

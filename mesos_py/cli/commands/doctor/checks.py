@@ -8,7 +8,15 @@ from typing import Final
 
 from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.base.image_tools import install_advice
-from mesos_py.cli.commands.doctor import certificates, logins, registry, sharing, tenants, zookeeper
+from mesos_py.cli.commands.doctor import (
+    certificates,
+    logins,
+    network,
+    registry,
+    sharing,
+    tenants,
+    zookeeper,
+)
 from mesos_py.cli.commands.doctor.facts import (
     Agent,
     Cluster,
@@ -60,7 +68,7 @@ _HEALTH_FIXES: Final = {
 _SHARING_FLAGS: Final = ("allocator", "revocation", "weights", "usage_half_life")
 _CLUSTER_CHECKS: Final = (
     *("reachability", "health", "clock", "certificate", "version"),
-    *("policy", "cgroups", "disk", "descriptors", "tenants"),
+    *("policy", "cgroups", "disk", "descriptors", "tenants", "network"),
 )
 
 
@@ -92,7 +100,10 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
     leaders = [each for each in cluster.masters if each.leading]
     leader = leaders[0] if leaders else Master("", Probe.missing(Unknown("no leader answers")))
     if cluster.error:
-        fix = "Check --master and MESOS_PY_IDENTITY, and that the masters and any ZooKeeper run."
+        fix = (
+            "Check --master and MESOS_PY_IDENTITY, that the masters and any ZooKeeper run, and "
+            "that the masters' firewalls allow their --port."
+        )
         if any(each.probe.expired for each in cluster.masters):
             fix = _EXPIRED.fix
         yield Finding("reachability", "leader", PROBLEM, cluster.error, fix)
@@ -116,6 +127,7 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
         ):
             yield Finding("logins", "cluster", *verdict)
     yield from zookeeper.check(cluster, now_s)
+    yield from network.check(cluster)
     for master in cluster.masters:
         for check, verdict in _master(master, leader, now_s):
             yield Finding(check, master.name, *verdict)
@@ -222,7 +234,7 @@ def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
     if isinstance(agent.callback_error, Unknown):
         yield skipped(agent.callback_error)
     elif agent.callback_error:
-        fix = "Open the agent's --port to the masters; check --advertise-ip and its certificate."
+        fix = "Open the agent's --port in its firewall; check --advertise-ip and its certificate."
         yield Verdict(PROBLEM, f"the leader cannot call it: {agent.callback_error}", fix)
     else:
         yield Verdict(OK, "it and the leader reach each other")

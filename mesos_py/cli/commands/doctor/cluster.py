@@ -14,6 +14,7 @@ from typing import Final
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.cli import queue_text
+from mesos_py.cli.commands.doctor import network
 from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Master, Probe, Unknown
 from mesos_py.cli.commands.doctor.probe import DENIED, Prober
 from mesos_py.election.parse import SESSION_TIMEOUT_S, parse_where
@@ -24,6 +25,7 @@ from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
 from mesos_py.streams.relay import Relay
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.connectivity_pb2 import Report
 from mesos_py.v1.transfer_pb2 import RelayRequest
 
 type Record = op.Response.GetAgents.Agent
@@ -33,6 +35,8 @@ MAX_PARALLEL: Final = 64
 # and the number of agents that it calls at once.
 _MAX_CALLBACK_S: Final = 30.0
 _CALLBACK_BATCH: Final = 100
+# The longest time for which the leader waits for the agents in CHECK_CONNECTIVITY.
+_CONNECTIVITY_S: Final = 60.0
 _NO_PORT: Final = Unknown(
     "this standby's HTTP port is unknown",
     "Use an identity issued with --admin, or pass the ZooKeeper URL to --master.",
@@ -100,8 +104,27 @@ class Survey:
                 except MesosPyError:
                     pass  # The caller is not an administrator.
             wanted = list(filter(is_wanted, records))
+            connected = [each.agent_info for each in records if each.state == "connected"]
+            connectivity = None
+            if wanted and network.spans_hosts(info, connected):
+                connectivity = pool.submit(self._check_connectivity)
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
+            found.connectivity = connectivity.result() if connectivity else None
         return found
+
+    def _check_connectivity(self) -> Report | Unknown:
+        if not self._prober.may_read_metrics:
+            return DENIED
+        try:
+            with self._connect(self._master) as client:
+                self._allow(client, self._timeout_s + _CONNECTIVITY_S)
+                return client.execute(op.Call(type=op.Call.CHECK_CONNECTIVITY)).check_connectivity
+        except MesosPyError as error:
+            return Unknown(f"the leader did not test the connections: {error.message}")
+
+    def _allow(self, client: OperatorClient, total_s: float) -> None:
+        # Multiply the timeout, because the client divides it among the masters that it may try.
+        client.timeout_s = total_s * (len(self._where) + 1 if isinstance(self._where, list) else 2)
 
     def _list_masters(self, found: Cluster) -> Sequence[Address]:
         if not isinstance(self._where, ZooKeeperUrl):
@@ -187,9 +210,7 @@ class Survey:
     def _call_back(self, client: OperatorClient, ids: list[str]) -> dict[str, str | Unknown]:
         """Have the leader call agents to test their reachability. Return the errors by agent ID."""
         each_s = min(self._timeout_s, _MAX_CALLBACK_S)
-        total_s = self._timeout_s + each_s * (len(ids) // _CALLBACK_BATCH + 1)
-        # Multiply the timeout, because the client divides it among the masters that it may try.
-        client.timeout_s = total_s * (len(self._where) + 1 if isinstance(self._where, list) else 2)
+        self._allow(client, self._timeout_s + each_s * (len(ids) // _CALLBACK_BATCH + 1))
         try:
             usage = client.usage(agent_id=ids[0] if len(ids) == 1 else None, agents_s=each_s)
         except MesosPyError as error:

@@ -68,9 +68,10 @@ def command(
       mesos-py doctor --host  # this machine
       mesos-py doctor --gpus  # CUDA, isolation and measurement
 
-    The checks cover reachability in both directions, agent health, clocks, certificates, versions,
-    ZooKeeper, the registry and its backups, security policies, the protection of tenants, cgroups,
-    disk space, descriptor limits and image tools. They change nothing.
+    The checks cover reachability in both directions, firewalls between the hosts, agent health,
+    clocks, certificates, versions, ZooKeeper, the registry and its backups, security policies, the
+    protection of tenants, cgroups, disk space, descriptor limits and image tools. They change
+    nothing.
 
     Exits with 1 if there is a problem, or else with 5 if a check could not run. Warnings do not
     affect the exit code.

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.election.zookeeper.members import Member
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.connectivity_pb2 import Report
 from mesos_py.v1.security_pb2 import Summary
 
 
@@ -121,6 +122,8 @@ class Cluster:
     # The security policy, which only administrators can read.
     policy: Summary | None = None
     connected_hosts: Sequence[str] = ()
+    # The test connections between the hosts, or None if the cluster has only one host.
+    connectivity: Report | Unknown | None = None
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ HERE: Final = "this host"
 class Verdict(NamedTuple):
     status: Status
     message: str
-    # Advice for the operator. The report groups results by this text, so it must not name a
-    # specific daemon.
+    # Advice for the operator. The report groups results by this text, so it should name a
+    # specific daemon only if each needs a different command.
     fix: str = ""
 
 
