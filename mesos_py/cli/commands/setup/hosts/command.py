@@ -13,7 +13,7 @@ import click
 
 from mesos_py.cli.commands.security.directory import quoted, split
 from mesos_py.cli.commands.setup.daemon import flags_class
-from mesos_py.cli.commands.setup.hosts import release
+from mesos_py.cli.commands.setup.hosts import firewalls, release
 from mesos_py.cli.commands.setup.hosts.admin import Admin
 from mesos_py.cli.commands.setup.hosts.facts import KINDS
 from mesos_py.cli.commands.setup.hosts.inventory import Inventory
@@ -149,9 +149,11 @@ def command(
             rollout.describe()
             logins.describe()
             return
-        if failed := rollout.run(source):
-            raise Unavailable(f"{', '.join(failed)} failed; fix the cause and repeat the command")
-    _finish(plan, admin, logins)
+        with firewalls.advising(plan, inventory, connect):
+            if failed := ", ".join(rollout.run(source)):
+                raise Unavailable(f"{failed} failed; fix the cause and repeat the command")
+            admin.wait_for_agents([t.agent_name for t in plan.targets if "agent" in t.kinds])
+    _finish(admin, logins)
     if rollback:
         click.echo(
             f"Use the mesos-py of {wanted.name} from now on; a newer one warns about versions.\n"
@@ -159,9 +161,8 @@ def command(
         )
 
 
-def _finish(plan: Plan, admin: Admin, logins: Logins) -> None:
+def _finish(admin: Admin, logins: Logins) -> None:
     """Run the steps that need the whole cluster, as its administrator."""
-    admin.wait_for_agents([each.agent_name for each in plan.targets if "agent" in each.kinds])
     logins.apply(admin)
     admin.require_health()
     click.echo(
