@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import ssl
 from collections.abc import Callable, Sequence
@@ -80,10 +81,16 @@ def post[T](
                 f"{master}: its certificate is rejected: {error.verify_message}; {hint}"
             )
         except (*blocking.FAILURES, ValueError, KeyError, Unavailable) as error:
-            failures.append(f"{master}: {blocking.describe(error)}")
+            hint = f"; check that its firewall allows TCP port {master.port}" * _is_blocked(error)
+            failures.append(f"{master}: {blocking.describe(error)}{hint}")
         else:
             return reply
     raise MasterUnreachable(f"no master issued a certificate ({'; '.join(failures)})")
+
+
+def _is_blocked(error: Exception) -> bool:
+    """Return whether an error is one that ufw or firewalld causes with its default settings."""
+    return isinstance(error, TimeoutError) or getattr(error, "errno", 0) == errno.EHOSTUNREACH
 
 
 def _ask(master: Address, context: ssl.SSLContext, path: str, body: bytes) -> Any:

@@ -31,6 +31,7 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call
+from mesos_py.v1.connectivity_pb2 import Attempts, ListenRequest
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.v1.history_pb2 import AgentQuery
 from mesos_py.v1.transfer_pb2 import InputRequest
@@ -128,6 +129,8 @@ HTTP_ONLY = {"LAUNCH_NESTED_CONTAINER_SESSION", "ATTACH_CONTAINER_INPUT", "ATTAC
 EXECUTOR_CALLS = {"UNKNOWN": 501, "SUBSCRIBE": 200, "UPDATE": 202, "MESSAGE": 202, "HEARTBEAT": 202}
 # 0 means that the TLS handshake fails, because gRPC requires a client certificate.
 RPCS = {
+    "AgentConnectivity/Listen": (0, 401, 403, 403),
+    "AgentConnectivity/TryConnections": (0, 401, 403, 403),
     "AgentFiles/ListFiles": (0, 401, 404, 200),
     "AgentFiles/ReadLog": (0, 401, 404, 200),
     "AgentFiles/ReadOutput": (0, 401, 404, 200),
@@ -288,6 +291,8 @@ def test_every_agent_rpc_enforces_its_access_rule(world):
         "ListFiles": agent_pb2.ReadLogRequest(framework_id=framework_id, task_id=task_id),
         "RemoveSandbox": agent_pb2.ReadLogRequest(framework_id=framework_id, task_id=task_id),
         "ReadHistory": AgentQuery(),
+        "Listen": ListenRequest(),
+        "TryConnections": Attempts(),
         "WriteInput": InputRequest(),
         "ReadLog": agent_pb2.ReadLogRequest(
             framework_id=framework_id, task_id=task_id, path="stdout"

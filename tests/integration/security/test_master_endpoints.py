@@ -137,6 +137,7 @@ def operator_calls(agent, spare, framework, task):
         "DRAIN_AGENT": (DENIED, spare),
         "MARK_AGENT_GONE": (DENIED, spare),
         "SIGNAL_TASK": (UNKNOWN, {**framework, **task, "signal": "SIGCONT"}),
+        "CHECK_CONNECTIVITY": (DENIED, None),
         "GET_QUEUE": (FILTERED, None),
         "EXTEND_TASKS": (UNKNOWN, {"tasks": [{**framework, **task, "limit_seconds": 7200}]}),
         "KILL_TASK": (UNKNOWN, {**framework, **task}),

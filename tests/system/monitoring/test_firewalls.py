@@ -91,19 +91,18 @@ def test_tenant_is_told_that_the_check_did_not_run(hosts):
 
 
 @pytest.mark.extended
-def test_dropped_ports_of_the_daemons_are_named_with_their_rules(hosts):
-    hosts.machines["gpu1"].sh(
-        "ufw allow in on eth0; ufw prepend deny proto tcp from 192.0.2.3 to any port 5060; "
-        "ufw --force enable"
-    )
-    hosts.machines["gpu2"].sh("ufw prepend deny proto tcp to any port 5061; ufw --force enable")
-    master, agent, skipped = sorted(failures(hosts), key=lambda row: (row[0], row[1][0] == "a"))
-    assert master[1:3] == ("master gpu1", "gpu3 cannot connect to its port 5060 (no answer)")
-    assert agent[1:3] == ("agent gpu2", "gpu1 cannot connect to its port 5061 (no answer)")
-    assert skipped[:2] == ("skipped", "agent gpu2")
-    follow(hosts, master[3])
-    follow(hosts, agent[3])
-    [remaining] = failures(hosts)
-    assert remaining[2] == "gpu3 cannot connect to its port 5061 (no answer)"
-    follow(hosts, remaining[3])
-    assert failures(hosts) == []
+def test_dropped_ports_of_the_daemons_are_named_with_their_rules(tmp_path):
+    with FirewalledCluster(tmp_path, "gpu1", "gpu2") as hosts:
+        hosts.machines["gpu1"].sh("ufw allow from 192.0.2.3; ufw --force enable")
+        hosts.machines["gpu2"].sh("ufw --force enable")
+        agent, skipped = failures(hosts)
+        assert agent[2] == "gpu1 cannot connect to its port 5051 or its port 5061 (no answer)"
+        assert skipped[:2] == ("skipped", "agent gpu2")
+        follow(hosts, agent[3])
+        found = failures(hosts)
+        assert ("master gpu1", "gpu2 cannot connect to its port 5060 (no answer)") in [
+            each[1:3] for each in found
+        ]
+        for *_, fix in found:
+            follow(hosts, fix)
+        assert failures(hosts) == []

@@ -63,7 +63,7 @@ def check(cluster: Cluster) -> Iterator[Finding]:
     for name in sorted(by_target.keys() - down):
         # Only agents report their firewall, but a master often shares its host with one.
         host = next((each for each in report.hosts if each.name == name), Host(name=name))
-        for verdict in _incoming(host, by_target[name]):
+        for verdict in _incoming(host, [each for each in by_target[name] if each.source != name]):
             yield Finding(CHECK, f"master {name}", *verdict)
 
 

@@ -152,7 +152,8 @@ def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s
         port_file.unlink(missing_ok=True)
     agent.start()
     with agent.verifying():
-        agent.wait_until(port_file.exists, "register with a master", wait_s)
+        hint = "If it cannot connect, check that the masters' firewalls allow their gRPC port"
+        agent.wait_until(port_file.exists, "register with a master", wait_s, hint)
     click.echo(f"The agent {name} is running and has registered.")
     with contextlib.suppress(OSError):
         if not configs.is_loopback(name) and configs.is_loopback(ip := socket.gethostbyname(name)):

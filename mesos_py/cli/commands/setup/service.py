@@ -109,10 +109,12 @@ class Service:
         if not self.host.dry_run:
             self._restart_marker.unlink(missing_ok=True)
 
-    def wait_until(self, done: Callable[[], object], goal: str, wait_s: float) -> None:
+    def wait_until(
+        self, done: Callable[[], object], goal: str, wait_s: float, hint: str = ""
+    ) -> None:
         """Wait until `done` returns true.
 
-        On failure, show the service's log and raise Unavailable.
+        On failure, show the service's log and raise Unavailable. A timeout's message has `hint`.
         """
         deadline_s = time.monotonic() + wait_s
         max_restarts = int(self._properties().get("NRestarts", 0)) + _MAX_RESTARTS
@@ -122,7 +124,7 @@ class Service:
                 state.get("ActiveState") == "failed"
                 or int(state.get("NRestarts", 0)) >= max_restarts
             ):
-                problem = f"exited before it could {goal}"
+                problem, hint = f"exited before it could {goal}", ""
             elif time.monotonic() > deadline_s:
                 problem = f"did not {goal} within {wait_s:g} s"
             else:
@@ -131,7 +133,7 @@ class Service:
             log = self.host.execute("journalctl", "--unit", self.name, "-n", "1000", "-o", "cat")
             lines = [each for each in log.stdout.splitlines() if not _TASK_NOTICE.search(each)]
             click.echo("\n".join(lines[-15:]), err=True)
-            raise Unavailable(f"{self.name} {problem}; its log is above")
+            raise Unavailable(f"{self.name} {problem}; its log is above{hint and f'. {hint}'}")
 
     def stop(self) -> None:
         """Stop and disable the service, if it is installed."""

@@ -85,8 +85,8 @@ def _advice(
         for address in ssh.resolve(peer)
         if not is_loopback(address)
     }
-    if not needed:
-        return ""
+    steps = [firewall.advice(name, found, needed)] if needed else []
+    if daemons[name].master:
+        steps.append("This machine and the users' machines need its TCP port 5060.")
     kind = Firewall.Kind.Name(found.kind).lower()
-    advice = firewall.advice(name, found, needed)
-    return f"{name} runs {kind}, which may block the other hosts. {advice}"
+    return f"{name} runs {kind}, which may block other hosts. {' '.join(steps)}" if steps else ""
