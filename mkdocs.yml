@@ -187,6 +187,7 @@ nav:
           - reference/cluster/monitoring.md
           - reference/metrics.md
           - reference/cluster/doctor.md
+          - reference/cluster/firewalls.md
           - reference/cluster/troubleshooting.md
           - reference/cluster/agent-health.md
           - reference/cluster/history.md

@@ -47,23 +47,27 @@ def check(cluster: Cluster) -> Iterator[Finding]:
         return
     subjects = {each.record.agent_info.id.value: each.name for each in cluster.agents}
     sources = {each.record.agent_info.hostname for each in cluster.agents}
-    by_target: dict[str, list[Attempt]] = defaultdict(list)
+    to_agents: dict[str, list[Attempt]] = defaultdict(list)
+    to_masters: dict[str, list[Attempt]] = defaultdict(list)
     for each in report.attempts:
         if each.agent_id in subjects or each.source in sources:
-            by_target[each.agent_id or each.host].append(each)
+            if each.agent_id:
+                to_agents[each.agent_id].append(each)
+            elif each.host != each.source:
+                to_masters[each.host].append(each)
     for host in report.hosts:
         subject = subjects.get(host.agent_id, f"agent {host.name}")
-        for verdict in _of_agent(host, by_target.pop(host.agent_id, [])):
+        for verdict in _of_agent(host, to_agents[host.agent_id]):
             yield Finding(CHECK, subject, *verdict)
         if host.error:
             text = f"its connections to and from other agents were not tested: {host.error}"
             yield Finding(CHECK, subject, SKIPPED, text)
     # The `reachability` check reports a master that is down.
     down = {each.address.host for each in cluster.masters if each.error and each.address}
-    for name in sorted(by_target.keys() - down):
+    for name in sorted(to_masters.keys() - down):
         # Only agents report their firewall, but a master often shares its host with one.
         host = next((each for each in report.hosts if each.name == name), Host(name=name))
-        for verdict in _incoming(host, [each for each in by_target[name] if each.source != name]):
+        for verdict in _incoming(host, to_masters[name]):
             yield Finding(CHECK, f"master {name}", *verdict)
 
 
