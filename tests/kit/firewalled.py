@@ -7,6 +7,7 @@ import contextlib
 import subprocess
 from pathlib import Path
 
+from agent.isolation.network import namespaces
 from tests.kit.cluster import Daemon
 from tests.kit.local import LIMIT_S, MESOS_PY, environment
 from tests.kit.security import SecureCluster
@@ -26,10 +27,16 @@ ip link set lo up; echo ready; read -r _
 
 
 class Machine:
-    """Network, mount and UTS namespaces, which end with the process that holds them."""
+    """Network, mount and UTS namespaces, which end with the process that holds them.
 
-    def __init__(self, name, hosts=""):
-        argv = ["unshare", "--net", "--mount", "--uts", "sh", "-ec", _BOOT, name, hosts]
+    `network` is the descriptor of a network namespace that the test has made, to use instead.
+    """
+
+    def __init__(self, name, hosts="", network=None):
+        enter = ("unshare", "--net")
+        if network is not None:
+            enter = ("nsenter", f"--net={namespaces.path_of(network)}", "unshare")
+        argv = [*enter, "--mount", "--uts", "sh", "-ec", _BOOT, name, hosts]
         self._holder = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self._holder.stdout.readline() == b"ready\n"
         self.pid = self._holder.pid

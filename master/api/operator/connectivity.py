@@ -1,8 +1,8 @@
 """CHECK_CONNECTIVITY, which has the cluster's hosts connect to each other.
 
-Every agent first listens on a port that its kernel picks, as gloo and NCCL do. The leader then tells
-each agent where the others listen. The call takes no arguments, so its caller cannot choose where an
-agent connects.
+Every agent first listens on a port that its kernel picks, as gloo and NCCL do. The leader then
+tells each agent where the others listen. The call takes no arguments, so its caller cannot choose
+where an agent connects.
 """
 
 from __future__ import annotations

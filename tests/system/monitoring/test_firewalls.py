@@ -1,11 +1,17 @@
 """The `network` check of `doctor`, with Debian's ufw on hosts that are network namespaces."""
 
+import contextlib
 import json
 import re
 
 import pytest
 
-from tests.kit.firewalled import NEEDS, FirewalledCluster
+from agent.isolation.network import namespaces
+from tests.kit.agent.network_containers import container, isolator, reachable, running
+from tests.kit.firewalled import NEEDS, FirewalledCluster, Machine
+from tests.kit.machines.systemd import ROOT
+from tests.kit.networks import ADDRESS, NEIGHBOUR, Greeter, greet
+from tests.kit.shell_blocks import command_blocks
 
 pytestmark = pytest.mark.needs(*NEEDS)
 
@@ -106,3 +112,24 @@ def test_dropped_ports_of_the_daemons_are_named_with_their_rules(tmp_path):
         for *_, fix in found:
             follow(hosts, fix)
         assert failures(hosts) == []
+
+
+@pytest.mark.extended
+def test_documented_ufw_rules_connect_a_task_with_its_own_network(here):
+    page = (ROOT / "docs/reference/cluster/firewalls.md").read_text()
+    [rules] = [each for each in command_blocks(page) if "ufw route" in each]
+    with (
+        open(namespaces.own()) as made_by_fixture,
+        contextlib.closing(Machine("gpu1", network=made_by_fixture.fileno())) as host,
+        contextlib.closing(isolator()) as network,
+        running(network, container("c1", 31000)) as [task],
+        task.greeter("task", 31000),
+        Greeter("host", 5051),
+        here.outside(lambda: Greeter("neighbour", 7000)),
+    ):
+        host.sh("ufw --force enable")
+        assert not task.do(lambda: reachable(NEIGHBOUR, 7000))
+        host.sh(f"{rules}\nufw reload")
+        assert task.do(lambda: greet(NEIGHBOUR, 7000)) == "neighbour"
+        assert task.do(lambda: greet(ADDRESS, 5051)) == "host"
+        assert here.outside(lambda: greet(ADDRESS, 31000)) == "task"

@@ -77,6 +77,8 @@ def _of_agent(host: Host, attempts: Sequence[Attempt]) -> Iterator[Verdict]:
     by_name = {
         (each.source, each.ip) for each in attempts if each.purpose == Attempt.EPHEMERAL_PORT
     }
+    if by_name and host.task_ports and not host.task_port:
+        yield Verdict(SKIPPED, "its task ports were not tested, because tasks hold all of them")
     if by_name and is_loopback(host.gloo_address):
         text = f"gloo would listen on {host.gloo_address}, which other hosts cannot reach"
         yield Verdict(WARNING, text, _FIX_GLOO)
@@ -88,7 +90,7 @@ def _of_agent(host: Host, attempts: Sequence[Attempt]) -> Iterator[Verdict]:
         ]
         if failed:
             what = f"{failed[0].host}, on which {library} would listen"
-            fix = f"Set {library.upper()}_SOCKET_IFNAME in tasks to an interface that all hosts share."
+            fix = f"In tasks, set {library.upper()}_SOCKET_IFNAME to an interface that works."
             if routed := [each for each in failed if each.source_ip]:
                 fix += f" If all hosts share this network, open it instead. {_rules(host, routed)}"
             yield Verdict(WARNING, _failure(failed, what), fix)

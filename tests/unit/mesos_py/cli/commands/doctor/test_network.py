@@ -47,6 +47,11 @@ def test_agent_that_took_no_part_is_skipped_although_its_port_answers():
     assert [f.status for f in findings(attempt(Attempt.AGENT_PORT), error="old")] == ["skipped"]
 
 
+def test_agent_without_a_free_task_port_is_reported_as_partly_skipped():
+    found = findings(attempt(), task_ports=[{"begin": 31000, "end": 31000}])
+    assert [each.status for each in found] == ["ok", "skipped"]
+
+
 def test_rule_names_only_the_blocked_source():
     [found] = findings(attempt(error="no answer"), attempt(source="gpu3", source_ip="192.0.2.3"))
     assert (found.status, found.subject) == ("problem", "agent gpu2")
