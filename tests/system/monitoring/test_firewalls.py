@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 
 import pytest
@@ -119,7 +120,7 @@ def test_documented_ufw_rules_connect_a_task_with_its_own_network(here):
     page = (ROOT / "docs/reference/cluster/firewalls.md").read_text()
     [rules] = [each for each in command_blocks(page) if "ufw route" in each]
     with (
-        open(namespaces.own()) as made_by_fixture,
+        os.fdopen(namespaces.own()) as made_by_fixture,
         contextlib.closing(Machine("gpu1", network=made_by_fixture.fileno())) as host,
         contextlib.closing(isolator()) as network,
         running(network, container("c1", 31000)) as [task],
