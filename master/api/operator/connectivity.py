@@ -128,17 +128,17 @@ class _Member:
             self.host, self._listening = reply, call
 
     async def connect(self, attempts: Sequence[Attempt]) -> Sequence[Attempt]:
+        reply = Attempts()
         if self.host.error:
-            return ()
+            return reply.attempts
         with self._recording_failure():
             async with asyncio.timeout(_CALL_S):
                 reply = await self._stub.TryConnections(
                     Attempts(attempts=attempts), metadata=metadata_for(self.agent)
                 )
-            for each in reply.attempts:
-                each.source = self.host.name
-            return reply.attempts
-        return ()
+        for each in reply.attempts:
+            each.source = self.host.name
+        return reply.attempts
 
     def has_stopped_listening(self) -> bool:
         """Return whether the agent exited early, so that failures say nothing about a firewall."""

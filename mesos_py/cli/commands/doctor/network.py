@@ -97,7 +97,8 @@ def _of_agent(host: Host, attempts: Sequence[Attempt]) -> Iterator[Verdict]:
 
 
 def _incoming(host: Host, attempts: Sequence[Attempt]) -> Iterator[Verdict]:
-    lost, blocked = [], []
+    lost: list[Attempt] = []
+    blocked: list[Attempt] = []
     for each in attempts:
         if each.error:
             # Such a connection never left its source, so no rule on the target would help.

@@ -39,7 +39,7 @@ class Daemons(NamedTuple):
 def needed_ports(source: Daemons, target: Daemons, ephemeral: tuple[int, int]) -> ranges.Ranges:
     """Return the default ports of one host to which another host connects."""
     ports: list[int] = []
-    spans = []
+    spans: list[tuple[int, int]] = []
     if target.master:
         ports += (*_MASTER, *(_ZOOKEEPER if source.master else ()))
     if target.agent:
