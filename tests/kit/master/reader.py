@@ -220,6 +220,7 @@ class _Term:
             shell, LogRelay(channels), _IdleAgents(channels), {}, TermInfo(4.0, 5.0, 3)
         )
         self._operator.queue.list_jobs = self.jobs.queue
+        self._operator.queries.check_connectivity = _no_connections
         state = LeaderState()
         state.operator, state.jobs = self._operator, self.jobs
         state.own_http = Address("master", 5050)
@@ -275,6 +276,11 @@ class _PassiveShell(Shell):
 class _NoChannels(AgentChannels):
     def channel_for(self, agent):
         raise Unavailable("a simulated agent has no address")
+
+
+async def _no_connections():
+    """Answer CHECK_CONNECTIVITY without looking up the names of simulated agents."""
+    return op.Response(type=op.Response.CHECK_CONNECTIVITY, check_connectivity={})
 
 
 class _IdleAgents(UsageRelay):
