@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import shutil
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 from agent.core.recovery import Record, agent_record
 from agent.core.resources import gpu_readings
@@ -27,6 +24,7 @@ from agent.core.state.journal import Kind
 from agent.devices import driver, memo, migrate, nvidia
 from agent.devices.discovery import Discovery
 from agent.devices.flags import DeviceFlags, parse_kinds
+from agent.devices.repairs import Repairs
 from mesos_py.errors import HostNotReady, InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.gpus import (
@@ -40,9 +38,6 @@ from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.devices")
-
-# The CDI file that the agent generates, below its work directory, if the host has no current one.
-_OWN_CDI: Final = "generated-cdi/nvidia.yaml"
 
 
 def _is_nvidia(device: Device) -> bool:
@@ -66,13 +61,12 @@ class DeviceManager:
         if self._excluded and not self._has_nvidia:
             reason = f"needs --devices gpus={NVIDIA}"
             raise InvalidValue("exclude-gpus", ",".join(self._excluded), reason)
-        # What the CDI files lacked when the agent last generated one.
-        self._generated_for: set[str] = set()
+        self._repairs = Repairs(Path(), 0.0, runs_images=False)
         self._counts: Counter[str] = Counter()
         self._problems: set[str] = set()
         self._interval_s = flags.gpu_sample_interval_s if self.settings.measured else 0.0
         self._work_dir, self._memo, self._inventory = Path(), memo.Memo(), Inventory()
-        self._splits_slices, self._timeout_s = False, 0.0
+        self._splits_slices = False
         self.monitor = nvidia.GpuMonitor(0.0, 0.0)
 
     async def open(self, work_dir: Path, timeout_s: float) -> None:
@@ -82,11 +76,10 @@ class DeviceManager:
         self.monitor = nvidia.GpuMonitor(self._interval_s, timeout_s)
         await self.monitor.update()
         if self._has_nvidia:
-            own, self._timeout_s = work_dir / _OWN_CDI, timeout_s
-            # The file may be from before a reboot, and would hide the host's newer one.
-            with contextlib.suppress(FileNotFoundError):
-                own.unlink()
-            self._discovery = Discovery(self._cdi, [*self._directories, str(own.parent)])
+            self._repairs = Repairs(work_dir, timeout_s, runs_images=self._runs_images)
+            self._repairs.discard_cdi_file()
+            directories = [*self._directories, str(self._repairs.cdi_file.parent)]
+            self._discovery = Discovery(self._cdi, directories)
             await self._repair()
 
     def detect(
@@ -267,7 +260,7 @@ class DeviceManager:
         """Return the devices as they are now. Log each new or resolved problem."""
         found = self._offered()
         devices = tuple(map(self._with_resource, found.devices))
-        if self._curable(found):
+        if self._repairs.curable(self._confirmed(found)):
             # Otherwise every waiting task with an image would fail until the file is there.
             why = "its CDI file is being generated"
             devices = tuple(replace(d, problem=why) if d.image_problem else d for d in devices)
@@ -290,20 +283,13 @@ class DeviceManager:
         return replace(device, resource=self._memo.slices.get(device.name, UNKNOWN_SLICES))
 
     async def _repair(self) -> None:
-        """Create the control nodes and the CDI file that NVIDIA's GPUs lack."""
-        await nvidia.create_nodes(self._find(), self._timeout_s)
-        if lacks := self._curable(self._find()):
-            await nvidia.generate_cdi(self._work_dir / _OWN_CDI, self._timeout_s)
-            self._generated_for = lacks
+        await self._repairs.create_nodes(list(filter(_is_nvidia, self._find().devices)))
+        await self._repairs.generate_cdi_file(self._confirmed(self._find()))
 
-    def _curable(self, inventory: Inventory) -> set[str]:
-        """Return the problems of NVIDIA's GPUs that a new CDI file may solve."""
-        if self.monitor.driver.problem or not self.monitor.driver.gpus:
-            return set()
-        gpus = list(filter(_is_nvidia, inventory.devices))
-        lacks = {each.image_problem for each in gpus if self._runs_images}
-        lacks = (lacks | {each.problem for each in gpus if each.is_slice}) - {""}
-        return lacks if lacks - self._generated_for and shutil.which("nvidia-ctk") else set()
+    def _confirmed(self, inventory: Inventory) -> list[Device]:
+        """Return NVIDIA's GPUs if the driver has listed them and works, and otherwise none."""
+        gpus, problem = self.monitor.driver
+        return list(filter(_is_nvidia, inventory.devices)) if gpus and not problem else []
 
     async def watch(self, interval_s: float, refresh: Callable[[], None]) -> None:
         """Periodically repair what the devices lack, and then call `refresh`."""

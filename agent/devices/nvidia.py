@@ -1,20 +1,16 @@
-"""Read NVIDIA's driver periodically, and run its tools to create missing nodes and CDI files."""
+"""Read NVIDIA's driver periodically."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import dataclasses
-import shutil
-from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from agent.core.state.device_pool import Inventory
 from agent.core.state.gpu_state import GpuProcess, Reading
 from agent.devices.driver import Driver, gpus_in
-from mesos_py.errors import Unavailable, shortened
+from mesos_py.errors import Unavailable
 from mesos_py.host.gpu_readings import NO_LIBRARY, NOT_LOADED, UPGRADED, NvmlChild
 from mesos_py.telemetry import logs
 
@@ -23,9 +19,6 @@ log = logs.get("agent.devices")
 # After a failure, the reader is started again after this many intervals.
 _RETRY_INTERVALS: Final = 6
 _FIELDS: Final = frozenset(each.name for each in dataclasses.fields(Reading))
-# The first CUDA program creates these nodes, but no program gets a GPU while a node is missing.
-_MODPROBE_OPTIONS: Final = {"/nvidia-uvm": ("-u", "-c=0"), "/nvidia-modeset": ("-m",)}
-_CTK: Final = "nvidia-ctk system create-device-nodes --control-devices --load-kernel-modules"
 
 
 class GpuMonitor:
@@ -81,41 +74,3 @@ def _parse(gpu: dict[str, Any]) -> Reading:
         if "lineage" not in each or Path(f"/proc/{each['pid']}").exists()
     )
     return Reading(**fields)
-
-
-async def create_nodes(inventory: Inventory, timeout_s: float) -> None:
-    """Run NVIDIA's tool for each control node whose absence makes a GPU unusable."""
-    for node, options in _MODPROBE_OPTIONS.items():
-        if any(node in each.problem for each in inventory.devices):
-            argv = (
-                ["nvidia-modprobe", *options] if shutil.which("nvidia-modprobe") else _CTK.split()
-            )
-            # A failure needs no report, because the GPU's problem still names the node.
-            await _run(argv, timeout_s)
-
-
-async def generate_cdi(path: Path, timeout_s: float) -> None:
-    """Have the Container Toolkit describe the host's GPUs and driver as they are now."""
-    argv = ["nvidia-ctk", "cdi", "generate", "--device-name-strategy=uuid", f"--output={path}"]
-    if failure := await _run(argv, timeout_s):
-        log.warning("cannot generate a CDI file", command=" ".join(argv), error=failure)
-    else:
-        log.info("generated a CDI file", path=str(path))
-
-
-async def _run(argv: Sequence[str], timeout_s: float) -> str:
-    """Run a tool, and return why it failed, or ""."""
-    try:
-        tool = await asyncio.create_subprocess_exec(*argv, stdout=DEVNULL, stderr=PIPE)
-    except OSError as error:
-        return str(error)
-    try:
-        async with asyncio.timeout(timeout_s):
-            lines = (await tool.communicate())[1].decode(errors="replace").splitlines()
-    except TimeoutError:
-        return f"no answer within {timeout_s:g} s"
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            tool.kill()
-    last = lines[-1] if lines else f"exit code {tool.returncode}"
-    return shortened(last, 300) if tool.returncode else ""

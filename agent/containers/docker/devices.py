@@ -32,9 +32,10 @@ def apply(request: CreateRequest, spec: ContainerSpec, dockerd: Dockerd) -> None
         _apply_edits(request, spec.device_edits)
     elif spec.devices:
         request.host["device_requests"] = [{"Driver": "cdi", "DeviceIDs": list(spec.devices)}]
+    _require_rdma_access(request, spec)
 
 
-def require_rdma_access(request: CreateRequest, spec: ContainerSpec) -> None:
+def _require_rdma_access(request: CreateRequest, spec: ContainerSpec) -> None:
     """Raise InvalidValue if a volume shows RDMA adapters that the container could not open.
 
     NCCL and MPI would silently use the slower TCP instead.

@@ -121,7 +121,6 @@ def create_request(
         names = hosts_file.unlisted(hosts_file.of_host(), names)
         request.host["extra_hosts"] = names | request.host.get("extra_hosts", {})
     devices.apply(request, spec, dockerd)
-    devices.require_rdma_access(request, spec)
     _bound_pids(request, settings)
     _omit_selinux_label(request, dockerd)
     if confined:

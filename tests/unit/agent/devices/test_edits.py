@@ -2,7 +2,6 @@
 
 import pytest
 
-from agent.containers.docker.devices import require_rdma_access
 from agent.containers.docker.settings import Dockerd, DockerSettings
 from agent.containers.docker.translate import HostContext, create_request
 from agent.core.state.device_edits import Edits, Hook, Mount, Node
@@ -79,8 +78,9 @@ def test_other_dockerd_gets_nodes_groups_and_libraries_with_their_links():
 def test_volume_of_rdma_adapters_is_refused_under_docker_unless_a_device_opens_them():
     info = container_info()
     info.volumes.add(host_path="/dev/infiniband", container_path="/dev/infiniband", mode="RW")
-    spec, request = container_spec(container=info), docker_request()
+    spec, host = container_spec(container=info), HostContext("/srv", 0, 0, (), "/srv/socket")
     with pytest.raises(InvalidValue, match="--containerizer runc"):
-        require_rdma_access(request, spec)
-    request.host["devices"].append("/dev/infiniband/uverbs0")
-    require_rdma_access(request, spec)
+        create_request(spec, host, DockerSettings(), Dockerd())
+    path = "/dev/infiniband/uverbs0"
+    spec.device_edits = Edits((Node(path, path, "c", 231, 192),), spec_dirs=("/etc/cdi",))
+    assert create_request(spec, host, DockerSettings(), Dockerd()).host["devices"]
