@@ -118,6 +118,7 @@ class Need:
         queued_s: The monotonic time that orders the tasks among the user's own waiting work, or
             None to use the time at which they began to wait.
         submitted_s: The monotonic time at which the tasks were submitted, or None if unknown.
+        gpu_model: The model that the tasks require on an agent with several GPU models, or "".
     """
 
     role: str
@@ -139,6 +140,7 @@ class Need:
     interactive: bool = False
     queued_s: float | None = None
     submitted_s: float | None = None
+    gpu_model: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -405,6 +407,13 @@ class ClusterView(Protocol):
 
         A lending task still counts as holding all of its resources. Its unreserved CPUs are also
         part of `free` until other tasks use them.
+        """
+        return ()
+
+    def mixed_gpus(self, agent_id: str) -> Sequence[tuple[str, tuple[str, str] | None]]:
+        """Return the usable GPUs of an agent that has several models, and otherwise nothing.
+
+        Each entry has the model, and the framework and task IDs of its holder, or None if free.
         """
         return ()
 

@@ -52,7 +52,7 @@ class Discovery:
         """
         self.errors: list[str] = []
         self.notes: set[str] = set()
-        self._kinds = kinds
+        self._kinds, self._has_seen_driver = kinds, False
         self._directories = directories
         self._files: dict[Path, _File] = {}
         # A device stays in these two maps after it disappears. The agent can then report it as
@@ -67,6 +67,10 @@ class Discovery:
         device that is missing or unusable has its `problem` set.
         """
         self.errors, self.notes = [], set()
+        if gpus and not self._has_seen_driver:
+            # The GPUs of earlier scans came from a CDI file, which may list cards that are gone.
+            self._has_seen_driver = True
+            self._devices = {n: d for n, d in self._devices.items() if not n.startswith(NVIDIA)}
         listings = [self._list(Path(each).resolve()) for each in self._directories]
         self._files = {path: self._read(path) for paths in listings for path in paths}
         self.errors += [f"{path}: {file.error}" for path, file in self._files.items() if file.error]
@@ -110,7 +114,9 @@ class Discovery:
     def _note_differences(self, groups: Sequence[Sequence[cdi.Entry]]) -> None:
         for first, *_ in groups:
             if first.own.spec_dirs == driver.NO_FILE and not first.problem:
-                text = "is offered as the driver lists it, although the CDI file differs"
+                text = (
+                    "is missing or out of date in the CDI file, so the driver's description applies"
+                )
                 self.notes.add(f"{first.name} {text}; {_TO_EXCLUDE}")
 
     def _list(self, directory: Path) -> list[Path]:

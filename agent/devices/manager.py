@@ -101,7 +101,9 @@ class DeviceManager:
             # prevent the agent from recovering its tasks.
             before = Resources.from_proto("resources", own.info.resources).plain.scalars
             names = [*self._cdi, *self._memo.slices.values()]
-            self._counts |= Counter({name: before.get(name, 0) // MILLI for name in names})
+            previous = Counter({name: before.get(name, 0) // MILLI for name in names})
+            excluded = Counter(d.resource for d in self._find().devices if self._is_excluded(d))
+            self._counts |= previous - excluded
         return dict(self._counts)
 
     def _remember_models(self) -> None:
@@ -140,7 +142,7 @@ class DeviceManager:
             return found
         own = list(filter(_is_nvidia, found.devices))
         others = [each for each in found.devices if each not in own]
-        waiting = (replace(each, problem=problem) for each in own or self._remembered())
+        waiting = (replace(each, problem=problem) for each in self._remembered() or own)
         # A task that starts now must not be able to open the GPUs once the driver is up.
         return Inventory((*waiting, *others), found.numbers | driver.ALL_NUMBERS)
 

@@ -15,7 +15,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 # The model that a task requires, as in its request.
 MODEL_LABEL: Final = "mesos_py.gpu_model"
-# For a task that accepts any model: the comma-separated models that waiting work requires.
+# For a task that accepts any model: the comma-separated models that waiting work requires, with
+# the longest wait first.
 SPARED_LABEL: Final = "mesos_py.gpu_models_spared"
 
 

@@ -51,6 +51,7 @@ class Need:
             the user's fair share, such tasks may take free resources that other work has booked.
         same: An attribute, such as "rack", for which all agents of a gang must have one value.
         same_is_preferred: Whether the gang starts on any agents rather than wait to satisfy `same`.
+        gpu_model: The model that the tasks require on an agent with several GPU models.
         interactive: Whether the tasks start before the user's waiting batch work of equal priority.
         queued_s: The Unix time that orders the tasks among the user's own waiting work of equal
             priority, earliest first. Defaults to the time at which the master first sees them wait.
@@ -82,6 +83,7 @@ class Need:
     queued_s: float | None = None
     example: TaskInfo | None = field(default=None, compare=False, repr=False)
     submitted_s: float | None = None
+    gpu_model: str = ""
 
 
 def _unpickle(need: Need, state: list[Any]) -> None:
@@ -132,6 +134,8 @@ def _add_class(request: Request, need: Need) -> None:
         request.service = True
     if need.preemptible:
         request.preemptible = True
+    if need.gpu_model:
+        request.gpu_model = need.gpu_model
     if need.interactive:
         request.interactive = True
     if need.queued_s is not None:

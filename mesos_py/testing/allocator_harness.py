@@ -122,6 +122,10 @@ class BookedCluster:
             if each.paused_since_s is not None
         ]
 
+    def mixed_gpus(self, agent_id: str) -> Sequence[tuple[str, tuple[str, str] | None]]:
+        """Return nothing, because the harness has no agent with several GPU models."""
+        return ()
+
     def overdrawn(self, agent_id: str) -> int:
         """Return the amount of borrowed CPU that exceeds the CPUs of the agent's lending tasks."""
         if not self._borrowed.get(agent_id):

@@ -5083,6 +5083,7 @@ class Request(_message.Message):
     QUEUED_AT_FIELD_NUMBER: _builtins.int
     EXAMPLE_FIELD_NUMBER: _builtins.int
     SUBMITTED_AT_FIELD_NUMBER: _builtins.int
+    GPU_MODEL_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -5129,6 +5130,8 @@ class Request(_message.Message):
     """The Unix time at which the units were submitted. Among users who hold equally much, the earliest
     goes first, also after a restart. Default: when the master first sees them waiting.
     """
+    gpu_model: _builtins.str
+    """On an agent with several GPU models, only the GPUs of this model serve the units."""
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
     @_builtins.property
@@ -5181,15 +5184,18 @@ class Request(_message.Message):
         queued_at: _builtins.float | None = ...,
         example: Global___TaskInfo | None = ...,
         submitted_at: _builtins.float | None = ...,
+        gpu_model: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_submitted_at", b"_submitted_at", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "example", b"example", "gang", b"gang", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "submitted_at", b"submitted_at", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_gpu_model", b"_gpu_model", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_submitted_at", b"_submitted_at", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "example", b"example", "gang", b"gang", "gpu_model", b"gpu_model", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "submitted_at", b"submitted_at", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_submitted_at", b"_submitted_at", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "example", b"example", "gang", b"gang", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "submitted_at", b"submitted_at", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_gpu_model", b"_gpu_model", "_interactive", b"_interactive", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_preemptible", b"_preemptible", "_priority", b"_priority", "_queued_at", b"_queued_at", "_role", b"_role", "_same", b"_same", "_same_is_preferred", b"_same_is_preferred", "_service", b"_service", "_submitted_at", b"_submitted_at", "_surge", b"_surge", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "example", b"example", "gang", b"gang", "gpu_model", b"gpu_model", "hosts", b"hosts", "interactive", b"interactive", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "preemptible", b"preemptible", "priority", b"priority", "queued_at", b"queued_at", "resources", b"resources", "role", b"role", "same", b"same", "same_is_preferred", b"same_is_preferred", "service", b"service", "submitted_at", b"submitted_at", "surge", b"surge", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
     _WhichOneofReturnType__gang: _TypeAlias = _typing.Literal["gang"]  # noqa: Y015
     _WhichOneofArgType__gang: _TypeAlias = _typing.Literal["_gang", b"_gang"]  # noqa: Y015
+    _WhichOneofReturnType__gpu_model: _TypeAlias = _typing.Literal["gpu_model"]  # noqa: Y015
+    _WhichOneofArgType__gpu_model: _TypeAlias = _typing.Literal["_gpu_model", b"_gpu_model"]  # noqa: Y015
     _WhichOneofReturnType__interactive: _TypeAlias = _typing.Literal["interactive"]  # noqa: Y015
     _WhichOneofArgType__interactive: _TypeAlias = _typing.Literal["_interactive", b"_interactive"]  # noqa: Y015
     _WhichOneofReturnType__mandatory: _TypeAlias = _typing.Literal["mandatory"]  # noqa: Y015
@@ -5222,6 +5228,8 @@ class Request(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__count) -> _WhichOneofReturnType__count | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gang) -> _WhichOneofReturnType__gang | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__gpu_model) -> _WhichOneofReturnType__gpu_model | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__interactive) -> _WhichOneofReturnType__interactive | None: ...
     @_typing.overload

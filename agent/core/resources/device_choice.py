@@ -31,11 +31,11 @@ def choose(s: AgentState, spec: ContainerSpec, resource: str, count: int) -> lis
     sizes = Counter(models.values())
     order = list(sizes)
 
-    def rank(device: Device) -> tuple[bool, bool, int]:
+    def rank(device: Device) -> tuple[int, bool, int]:
         model = models[device.name]
+        waits = (len(spared) - n for n, each in enumerate(spared) if has_model(model, each))
         # Training runs at the pace of its slowest GPU, so prefer GPUs of one model.
-        is_spared = any(has_model(model, each) for each in spared)
-        return is_spared, sizes[model] < count, order.index(model) if count > 1 else 0
+        return next(waits, 0), sizes[model] < count, order.index(model) if count > 1 else 0
 
     return sorted(free, key=rank)[:count]
 

@@ -16,7 +16,7 @@ from master.allocator.headroom import Headroom
 from master.allocator.holds import kept_from_cpu_work
 from master.allocator.placement import can_host, meets_minimum, usable_by
 from master.allocator.quantities import Quantities, add, covers, least, scaled, subtract, times_in
-from master.allocator.scheduler import windows
+from master.allocator.scheduler import gpu_models, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.policy import Policy, Pool
 from master.allocator.scheduler.shares import Node
@@ -46,6 +46,7 @@ class Site:
         loan: The idle CPUs of lending tasks, which short tasks may borrow.
         borrowed: The CPUs of lending tasks that other tasks use, plus `overdrawn`.
         overdrawn: The CPUs that are still borrowed although their loan has ended.
+        gpus: The GPUs, if the agent has several models.
     """
 
     agent: AgentRow
@@ -62,6 +63,7 @@ class Site:
     loan: int = 0
     borrowed: int = 0
     overdrawn: int = 0
+    gpus: gpu_models.Gpus = ()
 
     def has_stopped_gpu_tasks(self) -> bool:
         return any("gpus" in task.resources.scalars for task in self.stopped)
@@ -134,6 +136,7 @@ class Model:
             site.overdrawn = view.overdrawn(agent_id)
             site.borrowed = site.overdrawn
             site.has_holds = bool(agent.windows) or "gpus" in agent.total.plain.scalars
+            site.gpus = view.mixed_gpus(agent_id) if site.has_holds else ()
             self._sites[agent_id] = site
         return site
 
@@ -262,7 +265,18 @@ class Model:
             add(room := dict(room), least(part, subtract(future.kept, future.charged)))
         if site.reserved:
             add(room := dict(room), usable_by(wait.contender, site.reserved).scalars)
-        return room
+        return self.of_model(wait, site, room, coming=coming) if site.gpus else room
+
+    def of_model(
+        self, wait: Wait, site: Site, room: Quantities, *, coming: bool = False
+    ) -> Quantities:
+        """Remove from `room` the GPUs that are not of the model that `wait` requires."""
+        if not (site.gpus and (model := wait.need.gpu_model)):
+            return room
+        taken = [(each.wait.need.gpu_model, each.wait.size) for each in site.placed]
+        if site.future is not None and not self.passes(wait, site.future):
+            taken.append((site.future.wait.need.gpu_model, site.future.kept))
+        return gpu_models.limit(room, site.gpus, model, site.stopped if coming else (), taken)
 
     def is_declined(self, wait: Wait, site: Site) -> bool:
         """Return whether the framework has declined an offer on this agent that would fit a task.

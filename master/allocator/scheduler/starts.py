@@ -18,7 +18,7 @@ from master.allocator.quantities import (
     subtract,
     times_in,
 )
-from master.allocator.scheduler import windows
+from master.allocator.scheduler import gpu_models, windows
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.rights import yields_to_booking
@@ -79,8 +79,9 @@ class StartSearch:
         for number, (at_s, _, task, site) in enumerate(releases, start=1):
             if task.framework_id:
                 model.expire(task, site)
-            add(self._freed[site], task.reusable.scalars)
-            add(self._rooms[site], task.reusable.scalars)
+            freed = gpu_models.freed_by(task, site.gpus, self._wait.need.gpu_model)
+            add(self._freed[site], freed)
+            add(self._rooms[site], freed)
             count = self._fitting(site, self._rooms[site])
             total, fitting[site] = total + count - fitting[site], count
             is_last = number == len(releases)
@@ -155,7 +156,8 @@ class StartSearch:
         # Work without GPUs cannot count on the CPUs and memory that the freed GPUs will keep.
         add(wanted := dict(booked), gpu_parts(booking, site, self._freed[site]))
         missing = booked if self.is_guess else subtract(wanted, self._freed[site])
-        booking.kept = least(missing, beside_gpus(self._wait.contender, site.agent, site.spare))
+        spare = beside_gpus(self._wait.contender, site.agent, site.spare)
+        booking.kept = least(missing, self._model.of_model(self._wait, site, spare))
         booking.charged = dict(booking.kept)
         booking.slack = {name: m - wanted.get(name, 0) for name, m in self._rooms[site].items()}
         return booking

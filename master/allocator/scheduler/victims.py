@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from master.allocator.quantities import Quantities, dominant, subtract
+from master.allocator.scheduler import gpu_models
 from master.allocator.scheduler.entitlement import units_within_guarantee
 from master.allocator.scheduler.model import Model, Site
 from master.allocator.scheduler.policy import Cause, Spent
@@ -449,6 +450,8 @@ class Search:
     def _choice(self, unit: Unit, site: Site, lacking: Collection[str]) -> Choice | None:
         """Evaluate a task or gang as a victim. Return None if it is protected or would not help."""
         model, task = self._model, unit.first
+        if site.gpus and self._has_wrong_gpus(unit, site):
+            lacking = [name for name in lacking if name != "gpus"]
         if unit in self._spared or not helps(self._wait, unit, lacking):
             return None
         terms = model.policy.terms(site.pool, task.role)
@@ -477,6 +480,16 @@ class Search:
         is_spared = right.cause in (Cause.GUARANTEE, Cause.RESERVATION) and not unit.is_preemptible
         tier = (not unit.noticed_for, is_spared, right.is_last_resort, harm, *terms.order)
         return Choice(unit, right.cause, Price(tier, *costs))
+
+    def _has_wrong_gpus(self, unit: Unit, site: Site) -> bool:
+        """Return whether the task lacks GPUs of its model on `site`, and `unit` has none there."""
+        wait = self._wait
+        if not (model := wait.need.gpu_model):
+            return False
+        room = self._model.room(wait, site, coming=True)
+        own = (task for task in unit.tasks if task.agent_id == site.agent.agent_id)
+        has_some = any("gpus" in gpu_models.freed_by(task, site.gpus, model) for task in own)
+        return room.get("gpus", 0) < wait.size.get("gpus", 0) and not has_some
 
     def _is_worth_starting_with(self, unit: Unit) -> bool:
         """Return whether `unit` may be preempted first, and could free enough for several tasks."""

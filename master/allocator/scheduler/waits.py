@@ -345,4 +345,11 @@ def _kind_of(need: Need, count: int) -> Hashable:
     """Return a key that is equal for a framework's interchangeable `Need` declarations."""
     size = need.resources, count if need.gang else 1, need.max_task_s
     where = need.agent_id, need.where, need.per_agent, need.same, need.same_is_preferred
-    return size, where, need.priority, need.service, need.preemptible, need.interactive
+    return (
+        (size, need.gpu_model),
+        where,
+        need.priority,
+        need.service,
+        need.preemptible,
+        need.interactive,
+    )

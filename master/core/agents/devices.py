@@ -14,7 +14,7 @@ from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_devices import MEASURED
-from mesos_py.resources.gpus import MODEL_ATTRIBUTE, device_model, is_mixed
+from mesos_py.resources.gpus import MODEL_ATTRIBUTE, is_mixed
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
@@ -47,9 +47,8 @@ def _gpu_models(agent: Agent) -> pb.GpuModels | None:
     total: Counter[str] = Counter()
     free: Counter[str] = Counter()
     for gpu in (each for each in agent.devices if each.resource == "gpus"):
-        name = device_model(gpu.model, is_slice=":" in gpu.position)
-        total[name] += 1
-        free[name] += not (gpu.assigned or gpu.problem)
+        total[gpu.gpu_model] += 1
+        free[gpu.gpu_model] += not (gpu.assigned or gpu.problem)
     models = (pb.GpuModels.Model(name=n, total=count, free=free[n]) for n, count in total.items())
     return pb.GpuModels(models=models)
 
@@ -72,13 +71,14 @@ def _parse(device: pb.AgentDevice) -> Device:
 def on_update(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice], now: Now) -> None:
     """Handle UPDATE_DEVICES, rescinding offers that count on a device that is now unavailable."""
     agent_id = agent.agent_id
-    changed = record(c, agent, reported)
+    models, changed = agent.gpu_models, record(c, agent, reported)
     for offer in [c.offers[each] for each in sorted(agent.offers)]:
         if c.ledger.owed(agent_id) & offer.resources.plain.scalars.keys():
             offer_lifecycle.rescind(c, offer, "a device of the agent is unavailable", now)
             changed |= c.ledger.withhold(agent_id)
     if changed:
         c.publish_agent(agent, now)
+    if changed or agent.gpu_models != models:
         c.freed(agent_id, now)
     idle_gpus.review(c, agent, now)
 

@@ -44,7 +44,7 @@ class GpuListing:
         found = []
         for device in (each for each in agent.devices if is_gpu(each.resource)):
             gpu = Gpu(host=agent.host.hostname, agent_id=agent.agent_id, device=device.to_proto())
-            if device.resource == "gpus" and not device.model:
+            if device.resource == "gpus" and not device.model and agent.gpu_models is None:
                 gpu.device.model = agent.host.value_of(MODEL_ATTRIBUTE) or ""
             gpu.reason = device.problem or agent.why_inactive
             gpu.state = "allocated" if device.assigned else "withheld" if gpu.reason else "free"

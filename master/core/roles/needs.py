@@ -155,6 +155,7 @@ def need_of(item: pb.Request, role: str, clock_offset_s: float = 0.0) -> alloc.N
         item.interactive,
         item.queued_at + clock_offset_s if item.HasField("queued_at") else None,
         item.submitted_at + clock_offset_s if item.HasField("submitted_at") else None,
+        item.gpu_model[:64],
     )
 
 

@@ -122,6 +122,20 @@ class TenantLedger(Ledger):
             if not is_terminal(task.state):
                 yield task, resources
 
+    def mixed_gpus(self, agent_id: str) -> list[tuple[str, tuple[str, str] | None]]:
+        agent = self._agents.get(agent_id)
+        if agent is None or agent.gpu_models is None:
+            return []
+        holders = {
+            name: (task.framework_id, task.task_id)
+            for task, _ in self._tasks_on(agent_id)
+            for name in devices_of(task.statuses)
+        }
+        usable = (
+            d for d in agent.devices if d.resource == "gpus" and not (d.problem or d.withheld)
+        )
+        return [(each.gpu_model, holders.get(each.name)) for each in usable]
+
     def on_offer(self, agent_id: str) -> list[Tenant]:
         return [
             Tenant(

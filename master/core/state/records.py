@@ -30,6 +30,7 @@ from mesos_py.model.task_states import TASK_RUNNING, TASK_STAGING, TaskState, is
 from mesos_py.model.task_units import UnitLabels, unit_labels
 from mesos_py.model.whole_cores import has_whole_cores
 from mesos_py.resources import Resources
+from mesos_py.resources.gpus import device_model
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.security.redaction import redact
@@ -553,6 +554,11 @@ class Device(NamedTuple):
     memory_used_bytes: int | None = None
     utilization: int | None = None
     idle_seconds: int = 0
+
+    @property
+    def gpu_model(self) -> str:
+        """The name by which requests select the device."""
+        return device_model(self.model, is_slice=":" in self.position)
 
     def to_proto(self) -> pb.AgentDevice:
         fields = self._asdict()

@@ -262,7 +262,8 @@ class ExecutorPool:
         # Declare stopping executors too. Otherwise the master would count their resources towards
         # the request for new executors.
         name, avoid = f"{WAITING} {self.PLURAL}", pool.avoided(now_s) | self._unwanted
-        more = Need(name, self.shape.resources, missing, avoid=avoid, preemptible=True)
+        size, model = self.shape.resources, self.shape.gpu_request.model
+        more = Need(name, size, missing, avoid=avoid, preemptible=True, gpu_model=model)
         return [*held_needs(self.PLURAL, pool, preemptible=True), more]
 
     def wake_s(self, now_s: float) -> float | None:

@@ -135,7 +135,7 @@ async def test_agent_generates_a_cdi_file_for_images_after_a_driver_upgrade(host
 @pytest.mark.parametrize("has_cdi", [False, True])
 async def test_gpus_wait_for_a_late_driver_and_stay_denied_meanwhile(host, error, text, has_cdi):
     if has_cdi:
-        host.write_cdi({UUIDS[0]: 0, UUIDS[1]: 1})
+        host.write_cdi({UUIDS[0]: 0, UUIDS[2]: 1})  # The second card has been replaced since.
     await host.start()
     host.nvml.set("all", error=error)
     manager = await host.start()
@@ -147,6 +147,7 @@ async def test_gpus_wait_for_a_late_driver_and_stay_denied_meanwhile(host, error
     await manager.monitor.update()
     await manager.monitor.child.close()
     assert minors(manager) == {UUIDS[0]: 0, UUIDS[1]: 1}
+    assert len(manager.scan().devices) == 2
 
 
 async def test_first_start_without_a_loaded_driver_names_that_cause(host):

@@ -55,7 +55,7 @@ _MAX_REPORTED: Final = 50
 _MAX_NEEDS: Final = MAX_NEEDS - _MAX_REPORTED
 _MERGE_KEY: Final = attrgetter(
     *("resources", "max_task_s", "agent_id", "hosts", "avoid", "gang"),
-    *("priority", "service", "preemptible", "interactive"),
+    *("priority", "service", "preemptible", "interactive", "gpu_model"),
 )
 
 
@@ -210,6 +210,7 @@ def _need_of(job: Job, version: Version, count: int = 1) -> Need:
         interactive=job.spec.interactive,
         queued_s=_queued_s(job),
         submitted_s=_submitted_s(job),
+        gpu_model=task.rules.gpu_model,
     )
 
 
@@ -314,7 +315,7 @@ def _confined_needs(s: State, framework: Framework, job: Job, want: Want, room: 
         # Otherwise the master might set resources aside on an agent where a second instance cannot
         # run.
         is_single = task.rules.max_per or task.fixed_ports
-        if agents := {a.id for a in placer.agents_for(slot) if placer.may_book(a, slot)}:
+        if agents := {a.id for a in placer.agents_for(slot) if not placer.mismatch(a, slot)}:
             need = _need_of(job, want.version, 1 if is_single else count)
             if task.is_pinned:
                 need = replace(need, resources=placer.size_of(slot))
@@ -329,7 +330,7 @@ def _gang_need(s: State, job: Job, want: Want, placer: Placer, room: Room) -> It
         # valid placement.
         if counts := gangs.plan(s, job, want.version, room.idle()).counts:
             yield _restricted(replace(need, per_agent=max(counts.values())), counts, room)
-    elif agents := {a.id for a in room.view if placer.may_book(a, want.slots[-1])}:
+    elif agents := {a.id for a in room.view if not placer.mismatch(a, want.slots[-1])}:
         yield _restricted(need, agents, room)
 
 

@@ -1,12 +1,8 @@
-"""Place tasks that name a GPU model on agents that have several models.
-
-The master books `gpus` without regard to the model. Suppose that Ann waits for the A100 of an agent
-that also has a T4, while Ben's sweep takes any GPU. Her job stays in line for the agent, so that
-she gets the A100 when it is her turn. If the T4 becomes free first, the master books it for her.
-Her job then leaves the line until the T4 is taken, which keeps the T4 from idling.
-"""
+"""Place tasks that name a GPU model on agents that have several models."""
 
 from __future__ import annotations
+
+from operator import attrgetter
 
 from frameworks.jobs.core.spec.task import TaskSpec
 from frameworks.jobs.core.state.room import Room
@@ -50,12 +46,6 @@ def slots(room: Room, task: TaskSpec, agent: CellAgent, placed: int) -> int | No
     return int(min(supply.free + max(0, change), supply.total) // each) - placed
 
 
-def would_idle(room: Room, task: TaskSpec, agent: CellAgent) -> bool:
-    """Return whether a booking on an agent would hold only GPUs that the task rejects."""
-    supply = _supply(room, task, agent)
-    return supply is not None and supply.others_free > 0 and not supply.free
-
-
 def model_at(room: Room, task: TaskSpec, agent: CellAgent) -> str:
     """Return the models of the GPUs that a task can get on an agent, for its record."""
     own = room.attributes(agent).get(MODEL_ATTRIBUTE, "")
@@ -70,6 +60,7 @@ def add_labels(s: State, room: Room, task: TaskSpec, info: TaskInfo) -> None:
         info.labels.labels.add(key=MODEL_LABEL, value=task.rules.gpu_model)
     elif room.view.gpu_models and "gpus" in task.size.scalars:
         jobs = (job for each in s.frameworks.values() for job in each.watchers)
-        named = {want.version.spec.task.rules.gpu_model for job in jobs for want in job.wants}
-        if spared := sorted(named - {""}):
+        wants = (want for job in sorted(jobs, key=attrgetter("starved_s")) for want in job.wants)
+        named = dict.fromkeys(want.version.spec.task.rules.gpu_model for want in wants)
+        if spared := list(filter(None, named)):
             info.labels.labels.add(key=SPARED_LABEL, value=",".join(spared[:16]))

@@ -246,11 +246,6 @@ class Placer:
             return f"gang.per_agent = {gang.per_agent} is reached"
         return _excluded(agent, slot) or self._lacks_port_or_volume(agent, slot)
 
-    def may_book(self, agent: CellAgent, slot: Slot) -> bool:
-        """Return whether the master should set resources aside for an instance on an agent."""
-        room, task = self._room, self._task
-        return not (self.mismatch(agent, slot) or gpu_models.would_idle(room, task, agent))
-
     def explain(self, slot: Slot) -> str:
         """Return why an instance fits on no agent, or "" if some agent can take it."""
         if (site := self._site(slot)).problem:

@@ -68,3 +68,29 @@ def test_sweep_for_any_model_does_not_starve_a_request_for_one(world, seed, coun
     number = world.submit("long", gpus=f"a100:{count}", role="ann")
     world.run_for(1300)
     assert len(held(world, number)) == count
+
+
+def test_sweep_for_one_model_does_not_starve_a_larger_request_for_it(world):
+    world.add_mixed_host("a100", "t4", "a100", "t4", "t4", "a100")
+    for run_s in (70, 110, 130):
+        world.submit(f"run_s={run_s}", gpus="t4:1", instances=30, role="ben")
+        world.run_for(13)
+    number = world.submit("long", gpus="t4:3", role="ann")
+    world.run_for(300)
+    assert held(world, number) == [1, 3, 4]
+
+
+@pytest.mark.parametrize(("others", "count"), [(0, 1), (2, 1), (2, 2)])
+def test_request_for_one_model_preempts_only_tasks_on_that_model(world, others, count):
+    world.add_mixed_host("a100", "t4", "a100", "t4")
+    world.submit("long", gpus="t4:1", instances=2, role="ben", preemptible=True)
+    world.run_for(10)
+    spared = [
+        world.submit("long", gpus="a100:1", role="ben", preemptible=True) for _ in range(others)
+    ]
+    world.run_for(10)
+    before = [world.tasks_of(each) for each in spared]
+    number = world.submit("long", gpus=f"t4:{count}", role="ann")
+    world.run_for(200)
+    assert [gpu in (1, 3) for gpu in held(world, number)] == [True] * count
+    assert [world.tasks_of(each) for each in spared] == before
