@@ -717,6 +717,13 @@ class ClaimGate(Protocol):
         """
         return
 
+    def require_gpu_model(self, model: str) -> None:
+        """Set the GPU model that the tasks in later `check` calls require, or "" for any.
+
+        It is called only for an agent with several models. Implementing this method is optional.
+        """
+        return
+
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         """Return the reason why `resources` may not be taken from `available`, or None.
 

@@ -8,9 +8,10 @@ from collections.abc import Callable, Collection, Mapping
 from master.allocator.allowance import allowance
 from master.allocator.headroom import Headroom
 from master.allocator.placement import exclusion
-from master.allocator.quantities import Quantities
+from master.allocator.quantities import Quantities, scaled
 from master.allocator.refusal_words import in_brief
 from master.allocator.roles import Contender
+from master.allocator.scheduler import gpu_models
 from master.allocator.scheduler.calendar import Booking, State
 from master.allocator.user_caps import need_of_task
 from master.allocator.work import Work, is_guest
@@ -18,6 +19,12 @@ from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
 from mesos_py.model.messages import role_name
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
+
+
+def _owed(booking: Booking) -> Quantities:
+    """Return what a booking keeps, including what its victims have freed since the last pass."""
+    is_freeing = booking.state is State.FREEING
+    return scaled(booking.wait.size, booking.count) if is_freeing else booking.kept
 
 
 class Gate:
@@ -51,7 +58,7 @@ class Gate:
         )
         self._now_s = now_s
         self._ends_s = math.inf
-        self._need_name = ""
+        self._need_name = self._gpu_model = ""
         # The (`Need` name, end time) of the last tasks that `check` selected usable bookings for.
         # The selection is repeated only if this pair changes.
         self._opened: tuple[str, float] | None = None
@@ -83,6 +90,28 @@ class Gate:
     def serve_need(self, name: str) -> None:
         self._need_name = name
 
+    def require_gpu_model(self, model: str) -> None:
+        self._gpu_model = model
+
+    def _takes_booked_gpus(self, agent_id: str, resources: Resources) -> bool:
+        """Return whether the free GPUs of the tasks' model are booked for other work.
+
+        Free GPUs of another model can cover the booking's count, but are of no use to that work.
+        """
+        if not (self._gpu_model and (gpus := self._headroom.mixed_gpus(agent_id))):
+            return False
+        taken = [
+            (each.wait.need.gpu_model, _owed(each))
+            for each in self._headroom.calendar.on(agent_id)
+            if each.wait.need.gpu_model and not self.is_open(each)
+        ]
+        if not taken:
+            return False
+        taken += ((self._gpu_model, e.plain.scalars) for _, e in self._charged.get(agent_id, ()))
+        wanted = resources.plain.scalars
+        left = gpu_models.limit(wanted, gpus, self._gpu_model, (), taken)
+        return left.get("gpus", 0) < wanted.get("gpus", 0)
+
     def is_open(self, booking: Booking) -> bool:
         """Return whether the transaction's tasks may use the resources of `booking`."""
         if booking.is_for(self.contender, self._need_name):
@@ -110,6 +139,8 @@ class Gate:
             b for b in headroom.calendar.on(agent_id) if b.is_for(self.contender, self._need_name)
         )
         ready = [each for each in own if each.state is State.READY and each.kept]
+        if not ready and self._takes_booked_gpus(agent_id, resources):
+            return Skip("held", f"its {self._gpu_model} GPUs are booked for other work", agent_id)
         deficit = self._deficit
         if any(map(self.is_open, ready)):
             borrowing = (each.wait.deficit for each in ready if each.is_borrowing)

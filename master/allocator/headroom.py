@@ -17,7 +17,7 @@ from master.allocator.quota import Quota
 from master.allocator.reservations import Reservations, shared_scalars
 from master.allocator.roles import Contender, Roster
 from master.allocator.rules import USER_CAPS, Reason, Rule
-from master.allocator.scheduler import windows
+from master.allocator.scheduler import gpu_models, windows
 from master.allocator.scheduler.calendar import Booking, Calendar, State
 from master.allocator.sorter import Sorter
 from master.allocator.user_caps import UserCaps
@@ -139,6 +139,10 @@ class Headroom:
         self.admission.touch()
 
     # --- Accounts --------------------------------------------------------------------------------
+
+    def mixed_gpus(self, agent_id: str) -> gpu_models.Gpus:
+        """Return an agent's GPUs if it has several models. Call `begin` first."""
+        return self._view.mixed_gpus(agent_id)
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         """Forget tentative charges and bookings, and re-read the `changed` agents."""

@@ -21,6 +21,7 @@ from mesos_py.allocation import ClaimGate, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.model.gpu_models import MODEL_LABEL, label_of
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.overlap import overlap, without
 from mesos_py.resources.vector import EMPTY, milli_text, total
@@ -147,6 +148,8 @@ class Planner:
         if valid.operations and (refusal := volumes.refusal(self._c, plan, valid)):
             return Why(Rejection.NOT_ALLOWED, refusal)
         earmarks.describe_tasks(self.gate, (valid.info,), valid.starts_executor)
+        if plan.agent.gpu_models is not None:
+            self.gate.require_gpu_model(label_of([valid.info], MODEL_LABEL))
         if plan.remaining.contains(needed):
             skip = self.gate.check(agent_id, needed, plan.remaining)
             why = None if skip is None else results.why_skipped(skip)

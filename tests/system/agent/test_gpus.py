@@ -223,3 +223,22 @@ def test_self_test_finds_the_given_gpu_and_a_measurement_that_stays_at_zero(serv
         ("gpu-cuda", "a, GPU 3:0"): "skipped",
     }
     assert ended.code == 1
+
+
+def test_victims_of_a_reservation_do_not_take_back_the_gpus_of_its_model(tmp_path, monkeypatch):
+    nvml, starts = StubNvml(tmp_path / "nvml", 8), tmp_path / "starts"
+    for gpu in range(4, 8):
+        nvml.set(gpu, model="Tesla T4")
+    for name, value in nvml.env.items():
+        monkeypatch.setenv(name, value)
+    starts.touch()
+    with Cluster(tmp_path, revocation_grace="1s") as cluster:
+        cluster.start_agent("a", "cpus:64;mem:262144;gpus:8")
+        booking = "calendar create r --role teach --resources gpus:2;cpus:8;mem:32768 --duration 1h"
+        assert cluster.cli(*booking.split()).code == 0
+        for role, size in (("ann", "-n 4 --gpus t4:1"), ("teach", "--gpus t4:2")):
+            command = f"echo {role} >>{starts}; sleep 1000"
+            assert cluster.cli("run", "-d", "--role", role, *size.split(), command).code == 0
+            until(lambda: starts.read_text().count("ann") >= 4)
+        until(lambda: "teach" in starts.read_text())
+        assert starts.read_text().split() == [*["ann"] * 4, "teach"]
