@@ -1,6 +1,6 @@
 """Describe NVIDIA's GPUs as the driver lists them now. This module does no I/O.
 
-A CDI file is a snapshot. The driver numbers /dev/nvidiaN anew at each boot, and the names of its
+A CDI file is a snapshot. The driver renumbers /dev/nvidiaN at each boot, and the names of its
 libraries change with each upgrade. The driver therefore decides which GPUs exist and which node
 each has. A CDI entry adds what an image needs, and counts only while it agrees with the driver.
 """

@@ -118,7 +118,7 @@ class _Builder:
         launchers.add_kernel(environment)
         found = versions.installed(environment, self._root)
         if pinned and (wheels := ", ".join(versions.rebuilt(pinned, found))):
-            remedy = "restore the file, or submit the work anew to use it"
+            remedy = "restore the file, or submit a new run to use it"
             raise ValueError(f"needs {wheels}, which has changed since the first run; {remedy}")
         # The agent may read the report at any moment.
         unfinished = environment / f"{venvs.REPORT}.new"

@@ -123,7 +123,6 @@ async def test_docker_exit_code_137_alone_is_not_reported_as_oom(here):
     assert here.listener.of("limited") is None
 
 
-@pytest.mark.extended
 async def test_dev_shm_holds_more_than_dockers_default_size(here):
     script = "head -c 100m /dev/zero > /dev/shm/batch"
     here.launcher.launch(container_spec(script, resources=Resources.of(cpus=1, mem=256)))
