@@ -12,13 +12,17 @@ from pathlib import Path
 from typing import Final
 
 from mesos_py.errors import Forbidden
-from mesos_py.security.logins.admission import Admission
+from mesos_py.security.logins.admission import EVERYONE, Admission
 from mesos_py.security.logins.names import checked_account
 from mesos_py.security.logins.vouching import Report
 from mesos_py.v1.security_pb2 import Account
 
 SHADOW: Final = Path("/etc/shadow")
 _NO_SHELL: Final = ("/nologin", "/false")
+# Lower user IDs belong to services, such as `postgres`, on all common distributions.
+_FIRST_PERSONAL_UID: Final = 1000
+# Stands for the group EVERYONE among group IDs.
+_EVERYONE_ID: Final = -1
 
 
 def report_login(uid: int, key: str, admission: Admission) -> Report:
@@ -53,7 +57,7 @@ def _group_ids(names: Iterable[str]) -> dict[str, int]:
     found = {}
     for name in names:
         with contextlib.suppress(KeyError):
-            found[name] = grp.getgrnam(name).gr_gid
+            found[name] = _EVERYONE_ID if name == EVERYONE else grp.getgrnam(name).gr_gid
     return found
 
 
@@ -71,9 +75,11 @@ def _groups_of(entry: pwd.struct_passwd, ids: dict[str, int], expired: set[str])
     if entry.pw_name in expired:
         raise Forbidden(f"the account {entry.pw_name} has expired")
     if entry.pw_uid == 0:
-        raise Forbidden("root cannot log in; use an ordinary account, or an issued identity")
+        raise Forbidden("root cannot log in here; it is the administrator only on a master")
     if entry.pw_shell.endswith(_NO_SHELL):
         raise Forbidden(f"the account {entry.pw_name} has the shell {entry.pw_shell}")
     # Ask the database, because a process keeps the groups that it had when it started.
     own = os.getgrouplist(entry.pw_name, entry.pw_gid)
+    if entry.pw_uid >= _FIRST_PERSONAL_UID:
+        own.append(_EVERYONE_ID)
     return [name for name, gid in ids.items() if gid in own]

@@ -16,6 +16,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from cryptography import x509
+
 from mesos_py.base.atomic_files import write_durably
 from mesos_py.config import textfiles
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
@@ -40,6 +42,7 @@ from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, TOKEN_FILE
 from mesos_py.security.joining import members
 from mesos_py.security.logins import admission
 from mesos_py.security.tls import certificates
+from mesos_py.security.tls.revocation import Revocations
 
 ADMIN: Final = "admin"
 MASTER: Final = members.MASTER
@@ -134,6 +137,25 @@ class Authority:
             reason = f"exceeds the {left.days} days until the authority expires"
             raise InvalidValue("days", lifetime.days, reason)
 
+    def longest_lifetime(self) -> datetime.timedelta:
+        """Return the default lifetime, or less if the CA expires before that."""
+        left = self.ca.signer().certificate.not_valid_after_utc - now()
+        return min(LIFETIME, left - datetime.timedelta(hours=1))
+
+    def has_certificate(self, name: str, *, lasting: datetime.timedelta) -> bool:
+        """Return whether an identity's directory has a certificate that stays valid that long."""
+        found = read_certificate(self.directory / checked_name(name) / CERT_FILE)
+        return (
+            found is not None
+            and found.issuer == self.ca.signer().certificate.subject
+            and found.not_valid_after_utc > now() + lasting
+            and not _is_revoked(found, self.ca.revocations())
+        )
+
+    def refresh_identity(self, name: str) -> None:
+        """Write the current CAs and masters into an identity's directory."""
+        self._identity_directory(name)
+
     def issue_certificate(
         self, name: str, hosts: Sequence[str] = (), lifetime: datetime.timedelta = LIFETIME
     ) -> Path:
@@ -147,7 +169,8 @@ class Authority:
             self.check_lifetime(lifetime)
             directory = self._identity_directory(name)
             self._remove_invalid_token(directory)
-            pair = certificates.issue(self.ca.signer(), name, hosts, now(), lifetime)
+            membership = self._membership_of(name)
+            pair = certificates.issue(self.ca.signer(), name, hosts, now(), lifetime, membership)
             # Recorded first, so that every certificate in use can be revoked.
             self.ca.record(pair.certificate)
             write_durably(directory / KEY_FILE, pair.key_pem, private=True)
@@ -261,12 +284,12 @@ class Authority:
 
     def issued(self) -> list[Issued]:
         """List all certificates and current tokens."""
-        revoked, found = self.ca.revocations().entries, []
+        lists, found = self.ca.revocations(), []
         for each in self.ca.issued():
             name, hosts = certificates.common_name(each), certificates.hosts_of(each)
             serial, expires = f"{each.serial_number:x}", each.not_valid_after_utc
             found.append(
-                Issued(name, "certificate", serial, expires, hosts, entry_of(each) in revoked)
+                Issued(name, "certificate", serial, expires, hosts, _is_revoked(each, lists))
             )
         for row in self._read_tokens():
             until = datetime.datetime.fromisoformat(row["expires"]) if "expires" in row else None
@@ -284,7 +307,9 @@ class Authority:
                 for each in self.issued()
                 if each.principal == name and (only is None or each.id == only.lower())
             ]
-            if not found:
+            # Another copy of the directory may have issued certificates that this one lacks.
+            membership = self._membership_of(name) if only is None else None
+            if not found and not (membership and rights.is_named(self.acls(), name)):
                 what = (
                     "certificate or token" if only is None else f"credential with the ID {only!r}"
                 )
@@ -293,7 +318,10 @@ class Authority:
             self.ca.save(state._replace(revoked=tuple(sorted({*state.revoked, name}))))
             # Increase the CRL number even if only tokens are revoked, so that earlier copies of the
             # policy are recognized as outdated.
-            self.ca.revoke(each for each in self.ca.issued() if f"{each.serial_number:x}" in ids)
+            entries = [entry_of(e) for e in self.ca.issued() if f"{e.serial_number:x}" in ids]
+            if membership is not None:
+                entries.append((self.ca.signer().certificate.subject.rfc4514_string(), membership))
+            self.ca.revoke_entries(entries)
             self._write_tokens([row for row in self._read_tokens() if _token_id(row) not in ids])
         return found
 
@@ -304,6 +332,12 @@ class Authority:
         # In a version 1 directory, a leftover token file is the only trace of a revoked token.
         token = self.directory / checked_name(name) / TOKEN_FILE
         return name in self.ca.state().revoked or token.exists()
+
+    def _membership_of(self, name: str) -> int | None:
+        """Return the number that revokes all certificates of a user in a cluster from `setup`."""
+        if "/" in name or not self.ca.state().master_ids:
+            return None
+        return members.current_membership(name, self.ca.revocations().own_serials)
 
     # --- Files -----------------------------------------------------------------------------------
 
@@ -327,7 +361,7 @@ class Authority:
         """Remove a revoked or expired certificate, which would get even a valid token rejected."""
         found = read_certificate(directory / CERT_FILE)
         if found is not None and (
-            found.not_valid_after_utc < now() or entry_of(found) in self.ca.revocations().entries
+            found.not_valid_after_utc < now() or _is_revoked(found, self.ca.revocations())
         ):
             for name in (KEY_FILE, CERT_FILE):
                 (directory / name).unlink(missing_ok=True)
@@ -341,6 +375,11 @@ class Authority:
     def _write_tokens(self, rows: list[dict[str, Any]]) -> None:
         content = {FORMAT_KEY: tokens.FORMAT, "tokens": rows}
         write_durably(self.policy / TOKENS_FILE, (json.dumps(content, indent=2) + "\n").encode())
+
+
+def _is_revoked(certificate: x509.Certificate, lists: Revocations) -> bool:
+    membership = certificates.membership_of(certificate)
+    return entry_of(certificate) in lists.entries or membership in lists.own_serials
 
 
 def _token_id(row: dict[str, Any]) -> str:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import platform
 import shutil
 import subprocess
 import tempfile
-import time
 import tomllib
 from pathlib import Path
 from typing import Final
@@ -19,7 +17,7 @@ import uv
 
 from master.compiled import manifest
 from mesos_py.base.image_tools import BUNDLED_SKOPEO
-from mesos_py.cli.commands.setup.hosts import release
+from mesos_py.cli.commands.setup.hosts import release, snapshot
 from mesos_py.version import VERSION
 from tools.archive import binaries
 
@@ -67,7 +65,7 @@ def main(extras: tuple[str, ...], output: Path) -> None:
             advice = "the archive would not run on Rocky Linux 9; build it on Debian 12 or older"
             raise click.ClickException("\n".join([advice, *problems]))
         click.echo("dist: packing")
-        _write_manifest(root)
+        snapshot.write_manifest(root)
         # Users cannot write bytecode into an installed release, so each start would compile it.
         options = ("-qq", "-j0", "-s", root, "-x", "/site-packages/(pip|pygments/lexers)/")
         _run(root / "python/bin/python3", "-IBm", "compileall", *options, root / "python" / _LIB)
@@ -127,35 +125,15 @@ def _install_package(prefix: Path, source: Path, extras: tuple[str, ...]) -> Non
 def _make_relocatable(root: Path) -> None:
     prefix = root / "python"
     packages = prefix / _LIB / "site-packages"
-    (prefix / "libexec").mkdir(exist_ok=True)
-    # The first line of an installed Python script has an absolute path, so a launcher replaces it.
-    for path in sorted((prefix / "bin").iterdir()):
-        first, _, rest = (b"" if path.is_symlink() else path.read_bytes()).partition(b"\n")
-        if first.startswith(b"#!") and (b"python" in first or rest.startswith(b"'''exec'")):
-            (prefix / "libexec" / path.name).write_bytes(rest)
-            path.write_bytes((_FILES / "launcher.sh").read_bytes())
-    (root / "bin").mkdir()
-    for name in _PROJECT["scripts"]:
-        (root / "bin" / name).symlink_to(f"../python/bin/{name}")
+    snapshot.add_launchers(root, _PROJECT["scripts"])
     for name, path in {
         "ssl": prefix / _LIB / "ssl.py",
         "certifi": packages / "certifi/core.py",
     }.items():
         path.write_bytes(path.read_bytes() + (_FILES / f"{name}.append").read_bytes())
     shutil.copy(_FILES / "own-packages-first.pth", packages)
-    for script in (root / release.CHECK_FORMATS, root / release.ROLL_BACK):
-        shutil.copy(Path(__file__).with_name(script.name), script)
     _remove(*root.rglob("__pycache__"))
     _remove(*(path for path in root.rglob("*") if not path.exists()))
-
-
-def _write_manifest(root: Path) -> None:
-    digest = hashlib.sha256()
-    for path in sorted(root.rglob("*")):
-        if path.is_file():
-            digest.update(bytes(path.relative_to(root)) + path.read_bytes())
-    built = release.Release(VERSION, digest.hexdigest()[:8], platform.machine(), int(time.time()))
-    (root / release.MANIFEST).write_text(built.encode())
 
 
 def _remove(*paths: Path) -> None:

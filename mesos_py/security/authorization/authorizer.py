@@ -6,6 +6,9 @@ no rule matches, `permissive` decides.
 
 A Unix account gets nothing from `permissive`. It has a tenant's rights, which a rule can deny, and
 a rule can add only the actions in OPEN_TO_ACCOUNTS.
+
+No rule applies to root on a master's host, who could change the policy's files anyway. A mistake in
+the policy therefore cannot lock everybody out.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from typing import Final, NamedTuple
 from mesos_py.security.authorization.actions import ADMINISTRATIVE, OPEN_TO_ACCOUNTS, Action
 from mesos_py.security.logins.admission import KEY as LOGINS
 from mesos_py.security.logins.admission import Admission
-from mesos_py.security.logins.names import account_of
+from mesos_py.security.logins.names import ROOT, account_of
 
 # Clients choose the objects, so the cache must be bounded.
 _MAX_CACHED: Final = 50_000
@@ -135,6 +138,8 @@ class Authorizer:
         return False
 
     def _evaluate(self, principal: str | None, action: Action, target: str | None) -> Decision:
+        if principal == ROOT:
+            return Decision(True, "root on a master")
         default = Decision(self.permissive, f"permissive={str(self.permissive).lower()}")
         if (account := account_of(principal)) is not None:
             own = self.admission.grants_of(account)
@@ -148,6 +153,8 @@ class Authorizer:
         return default
 
     def _evaluate_all(self, principal: str | None, action: Action) -> bool:
+        if principal == ROOT:
+            return True
         if account_of(principal) is not None and not self.decide(principal, action).allowed:
             return False
         for rule in self.rules.get(action, ()):

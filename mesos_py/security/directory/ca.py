@@ -4,6 +4,7 @@
 cert.pem, key.pem   the authority that signs
 issued/             a copy of each issued certificate
 state.json          see `state`
+generation          the number of changes of the masters and of the rotation's stage; see `copies`
 old.pem, new.pem    the key and certificate of both authorities, during a rotation
 zookeeper*          see `cluster`
 ```
@@ -32,6 +33,8 @@ from mesos_py.security.tls.revocation import OWN_AUTHORITY, Revocations, parse_r
 
 OLD_FILE: Final = "old.pem"
 NEW_FILE: Final = "new.pem"
+LOCK_FILE: Final = "lock"
+_GENERATION_FILE: Final = "generation"
 
 
 def now() -> datetime.datetime:
@@ -79,7 +82,7 @@ class CaFiles:
             if self._is_locked:
                 yield
                 return
-            with (self.path / "lock").open("w") as file:
+            with (self.path / LOCK_FILE).open("w") as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
                 self._is_locked = True
                 try:
@@ -91,7 +94,16 @@ class CaFiles:
         return read_state(self.path / FILE)
 
     def save(self, state: State) -> None:
+        # A revocation does not count, so that it cannot make an outdated copy look like the newest.
+        if state._replace(revoked=()) != self.state()._replace(revoked=()):
+            write_durably(self.path / _GENERATION_FILE, f"{self.generation() + 1}\n".encode())
         write_state(self.path / FILE, state)
+
+    def generation(self) -> int:
+        """Return a number that is higher in a more recent copy of the directory."""
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            return int((self.path / _GENERATION_FILE).read_bytes())
+        return 0
 
     # --- Authorities -----------------------------------------------------------------------------
 

@@ -16,6 +16,11 @@ def master_at(hosts: Sequence[str]) -> str:
     return ",".join(str(Address(host, MASTER_PORT)) for host in named)
 
 
+def hosts_at(master: str) -> list[str]:
+    """Return the hosts in a result of `master_at`. Raises InvalidValue."""
+    return [parse_address(each, "master").host for each in master.split(",") if each]
+
+
 def daemon_config(kind: str, hosts: Sequence[str], master: str) -> str:
     """Return the config file of a "master" or an "agent"."""
     lines = [f"[{kind}]", "# Relative to this file.", 'security-dir = "."']

@@ -117,11 +117,12 @@ def _run(authority: Authority, stage: Stage) -> None:
 
 def _reissue(authority: Authority, old: list[x509.Certificate]) -> None:
     """Replace each principal's valid certificate with one that has the same hosts and expiry."""
-    revoked = authority.ca.revocations().entries
+    revoked = {each.id for each in authority.issued() if each.revoked}
     valid: dict[str, list[x509.Certificate]] = {}
     for each in sorted(old, key=lambda each: each.not_valid_before_utc):
-        if ca.entry_of(each) not in revoked and _has_directory(certificates.common_name(each)):
-            valid.setdefault(certificates.common_name(each), []).append(each)
+        name = certificates.common_name(each)
+        if f"{each.serial_number:x}" not in revoked and _has_directory(name):
+            valid.setdefault(name, []).append(each)
     for name, found in valid.items():
         current = ca.read_certificate(authority.directory / name / CERT_FILE)
         if current is not None and current.issuer != found[0].issuer:

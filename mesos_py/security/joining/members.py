@@ -5,6 +5,9 @@ list their serial numbers. Instead, all certificates of one agent carry the same
 The number is derived from the agent's name, so the root CA can add the number to its revocation
 list. When a host joins again under a revoked name, the host gets the next number in that name's
 sequence.
+
+Issued identities in a cluster from `setup` carry such a number too, because each master has its own
+copy of the security directory, which may lack the certificates that another copy has issued.
 """
 
 from __future__ import annotations

@@ -17,6 +17,8 @@ from mesos_py.security.logins.names import PREFIX, checked_account
 KEY: Final = "logins"
 # In a role, this text stands for the account's name.
 USER: Final = "{user}"
+# In place of a group, this text stands for every person's account on the login hosts.
+EVERYONE: Final = "*"
 LIFETIME_S: Final = 86400
 MIN_LIFETIME_S: Final = 10
 MAX_LIFETIME_S: Final = 7 * 86400
@@ -109,7 +111,8 @@ def parse_admission(where: str, value: object) -> Admission:
 
 def default_role(group: str) -> str:
     """Return the role of a group that is admitted without one: a subrole for each member."""
-    return re.sub(r"[^\w-]|^-", "_", group) + f"/{USER}"
+    parent = "lab" if group == EVERYONE else re.sub(r"[^\w-]|^-", "_", group)
+    return f"{parent}/{USER}"
 
 
 def checked_role(where: str, role: str) -> str:

@@ -23,6 +23,11 @@ if TYPE_CHECKING:
 
 SOCKET: Final = Path("/run/mesos-py/login.sock")
 SOCKET_VARIABLE: Final = "MESOS_PY_LOGIN_SOCKET"
+# The intermediate CA of a master from `setup`, with which root logs in on that host.
+ISSUER: Final = Path("/etc/mesos-py/master/issuer.pem")
+# Root's login is not in a home directory, which `sudo` may leave as the caller's, and not on a disk
+# that may be full.
+_ROOT_DIRECTORY: Final = Path("/run/mesos-py-root")
 STATE_VARIABLE: Final = "XDG_STATE_HOME"
 # The variables that select other credentials than the login, apart from LIBPROCESS_SSL_*.
 CREDENTIAL_VARIABLES: Final = frozenset(
@@ -47,9 +52,14 @@ def directory_of(environ: Mapping[str, str], *, over_ssh: bool) -> Path:
     return Path(environ.get(STATE_VARIABLE) or home, "mesos-py", name)
 
 
+def is_root_on_master() -> bool:
+    """Return whether this process is the administrator of a cluster from `setup`."""
+    return os.geteuid() == 0 and os.path.lexists(ISSUER)
+
+
 @functools.cache
 def stored(directory: Path, path: Path) -> StoredLogin:
-    """Return the login in a directory, which renews through the socket `path` or over SSH."""
+    """Return the login in a directory. It renews over SSH, or with the socket or issuer `path`."""
     from mesos_py.security.logins.store import StoredLogin
 
     return StoredLogin(directory, path)
@@ -74,7 +84,9 @@ def find(environ: Mapping[str, str], master: str | None = None) -> StoredLogin |
     if any(map(environ.get, (*CREDENTIAL_VARIABLES, "LIBPROCESS_SSL_ENABLED"))):
         return None
     directory, path = directory_of(environ, over_ssh=True), socket_of(environ)
-    if not os.path.lexists(directory / LOGIN_FILE):
+    if path == SOCKET and is_root_on_master():
+        directory, path = _ROOT_DIRECTORY, ISSUER
+    elif not os.path.lexists(directory / LOGIN_FILE):
         if not os.path.lexists(path) or os.geteuid() == 0:
             return None
         directory = directory_of(environ, over_ssh=False)

@@ -105,14 +105,19 @@ class StoredLogin:
         from mesos_py.base.atomic_files import write_durably
 
         # Most commands find a current certificate, and do not need this module.
-        from mesos_py.security.logins import client
+        from mesos_py.security.logins import client, lookup
 
         key, stamp = _public_key(self.directory / KEY_FILE), self._stamp(state)
         if state.ssh:
             output = client.ask_over_ssh(state.ssh, key, may_prompt=may_prompt)
+            answer = client.parse_answer(output, state.ssh)
+        elif self._socket == lookup.ISSUER:
+            from mesos_py.security.logins import root
+
+            answer = root.sign(self._socket, key)
         else:
-            output = client.ask_socket(self._socket, key)
-        answer, now_s = client.parse_answer(output, state.ssh or "this host"), time.time()
+            answer = client.parse_answer(client.ask_socket(self._socket, key), "this host")
+        now_s = time.time()
         master = state.master or answer.master
         defaults = encode_defaults(master=master, role=answer.role, user=answer.user)
         write_durably(self.directory / CA_FILE, answer.ca.encode())

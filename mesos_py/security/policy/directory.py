@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -78,9 +78,16 @@ class PolicyDirectory:
         Errors are ignored, because a missing entry is safe: at worst, `security apply` takes the
         directory for an outdated copy and refuses to apply it.
         """
+        self._add(text.digests.values())
+
+    def remember_all_of(self, other: PolicyDirectory) -> None:
+        """Add the history of the directory from which this one has copied its policy."""
+        self._add([*other._known(), *other.read(validate=False).digests.values()])
+
+    def _add(self, digests: Iterable[str]) -> None:
         with contextlib.suppress(InvalidValue, OSError):
-            known = self._known()
-            if new := [each for each in text.digests.values() if each not in known]:
+            known = dict.fromkeys(self._known())
+            if new := [each for each in dict.fromkeys(digests) if each not in known]:
                 content = {FORMAT_KEY: FORMAT, "digests": [*known, *new][-_MAX_DIGESTS:]}
                 write_durably(self._history, json.dumps(content).encode())
 

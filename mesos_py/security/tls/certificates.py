@@ -113,10 +113,12 @@ def issue(
     hosts: Sequence[str],
     now: datetime.datetime,
     lifetime: datetime.timedelta,
+    membership: int | None = None,
 ) -> KeyPair:
     """Issue a client certificate, which is also a server certificate if it has `hosts`."""
     key = new_key()
-    return KeyPair(certify(authority, key.public_key(), principal, hosts, now, lifetime), key)
+    issued = certify(authority, key.public_key(), principal, hosts, now, lifetime, membership)
+    return KeyPair(issued, key)
 
 
 def certify(

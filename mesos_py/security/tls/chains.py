@@ -21,7 +21,7 @@ from mesos_py.errors import Unauthenticated
 from mesos_py.security.authenticator import PeerCertificate
 from mesos_py.security.caller import PathEntry
 from mesos_py.security.joining import members
-from mesos_py.security.logins.names import account_of
+from mesos_py.security.logins.names import ROOT, account_of
 from mesos_py.security.tls import certificates
 
 # The maximum chain length, which limits the signature checks that one client can cause.
@@ -128,11 +128,12 @@ _is_authority_issued_by: Final = functools.lru_cache(_CACHED_AUTHORITIES)(certif
 def _require_within_issuer_rights(principal: str, path: Sequence[x509.Certificate]) -> None:
     """Raise Unauthenticated if a master's intermediate CA has signed for an issued principal.
 
-    This keeps a stolen intermediate CA from creating administrators. X.509 name constraints cannot
-    do so, because they cannot match part of a common name.
+    The holder of an intermediate CA therefore cannot act in the name of an issued identity. X.509
+    name constraints cannot prevent that, because they cannot match part of a common name.
     """
     is_from_master = any(certificates.is_daemon_issuer(each.issuer) for each in path)
-    if is_from_master and not (members.is_daemon(principal) or account_of(principal)):
+    is_unix_login = principal == ROOT or account_of(principal)
+    if is_from_master and not (members.is_daemon(principal) or is_unix_login):
         raise Unauthenticated(f"a master's issuer cannot sign for the principal {principal!r}")
 
 

@@ -20,6 +20,8 @@ class StandInHost(Host):
         root.mkdir(exist_ok=True)
         # The installed program. An upgrade replaces it.
         self.mesos_py = MESOS_PY
+        # The exit status and the output of nvidia-smi.
+        self.nvidia_smi = (127, "")
         self.processes, self._enabled = {}, set()
 
     def setup(self, *args, **options):
@@ -92,6 +94,8 @@ class StandInHost(Host):
                 drop_ins = self.root.glob(f"run/systemd/system/{unit}.service.d/*")
                 names = [each.read_text().split("KillSignal=")[1].strip() for each in drop_ins]
                 self.stop(unit, signal.Signals[names[0] if names else "SIGTERM"])
+            case ("timeout", _, _, _, "nvidia-smi", *_):
+                return subprocess.CompletedProcess(command, *self.nvidia_smi, "")
             case ("journalctl", "--unit", unit, *_):
                 output = self.log(unit)
             case (_, "agent", *_):

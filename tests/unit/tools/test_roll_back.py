@@ -6,9 +6,13 @@ import pytest
 
 from master.registry.restoring import with_restoration
 from master.registry.snapshot import Snapshot
+from mesos_py.cli.commands.setup.files.roll_back import (
+    job_records,
+    may_resume_runs,
+    registry_losses,
+)
 from mesos_py.v1.registry_pb2 import Cluster
 from tests.compat.samples import FIXTURES
-from tools.archive.roll_back import job_records, may_resume_runs, registry_losses
 
 
 def test_migration_itself_is_no_loss():

@@ -23,8 +23,13 @@ from mesos_py.cli.summaries import SUMMARIES
 def command() -> None:
     """Manage a cluster's certificates, tokens and access policy.
 
-    Most commands only change the directory DIR. `apply`, or their option --apply, sends its policy
-    to the cluster. Daemons reload their own files within a second.
+    \b
+    Examples:
+      sudo mesos-py security admit guests        # on a master; takes effect at once
+      mesos-py security revoke prod bob --apply  # with the security directory prod
+
+    Given a directory DIR, most commands only change that directory. `apply`, or their option
+    --apply, sends its policy to the cluster. Daemons reload their own files within a second.
     """
 
 

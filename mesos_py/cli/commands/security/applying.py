@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import functools
 import os
@@ -16,10 +17,18 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.commands.cluster.agents import policy as policy_text
-from mesos_py.cli.commands.security.directory import APPLIES, directory_argument, warn
+from mesos_py.cli.commands.security.directory import (
+    APPLIES,
+    IS_DEFAULT,
+    DirectoryCommand,
+    directory_argument,
+    warn,
+)
 from mesos_py.cli.options import DURATION, json_option, master_option, with_master
 from mesos_py.cli.output import Row
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
+from mesos_py.security.directory import places
+from mesos_py.security.logins import lookup
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -44,11 +53,16 @@ _wait_option: Final = click.option(
 def with_apply(function: Callable[..., None]) -> Callable[..., int]:
     """Decorate a command that changes DIR/policy, to add --apply."""
 
-    @click.option("--apply", "applies", is_flag=True, help="Also run `security apply DIR`.")
+    @click.option(
+        "--apply", "applies", is_flag=True, help="Also run `security apply`. Implied without DIR."
+    )
     @_wait_option
     @functools.wraps(function)
     def command(directory: Path, *, applies: bool, wait_s: float, **options: Any) -> int:
         context = click.get_current_context()
+        if context.meta.get(IS_DEFAULT):
+            applies = True
+            _catch_up(directory)
         given = context.get_parameter_source("wait_s") is click.core.ParameterSource.COMMANDLINE
         if given and not applies:
             raise InvalidValue("--wait", f"{wait_s:g}s", "requires --apply")
@@ -66,7 +80,18 @@ def with_apply(function: Callable[..., None]) -> Callable[..., int]:
     return command
 
 
-@click.command(short_help="Send DIR/policy to the cluster.")
+def _catch_up(directory: Path) -> None:
+    """Fetch the cluster's policy if it was changed from another copy of the directory."""
+    files = _policy_in(directory)
+    # A revocation must be saved even while the master is down.
+    with contextlib.suppress(MesosPyError), connect(directory, None) as client:
+        in_force = _text_of(client.security_policy())
+        if files.unknown_parts(in_force, files.read(validate=False)):
+            kept = ", ".join(map(str, files.replace(in_force)))
+            click.echo(f"Fetched a policy that was applied elsewhere. The old files are {kept}.")
+
+
+@click.command(cls=DirectoryCommand, short_help="Send DIR/policy to the cluster.")
 @directory_argument
 @master_option
 @_wait_option
@@ -129,7 +154,7 @@ def _replace(
     return _replace(client, directory, text, force=force, attempts=attempts - 1)
 
 
-@click.command(short_help="Copy the cluster's policy into DIR/policy.")
+@click.command(cls=DirectoryCommand, short_help="Copy the cluster's policy into DIR/policy.")
 @directory_argument
 @master_option
 def fetch(directory: Path, master: str | None) -> None:
@@ -163,7 +188,9 @@ def connect(directory: Path, master: str | None) -> OperatorClient:
     from mesos_py.security.defaults import default_master
     from mesos_py.security.identity import VARIABLES, Identity
 
-    if not any(map(os.environ.get, VARIABLES)) and (directory / ADMIN).is_dir():
+    # Root must be able to revoke `admin`, and so must not use that identity.
+    is_root = directory.absolute() == places.ON_MASTER and lookup.is_root_on_master()
+    if not (is_root or any(map(os.environ.get, VARIABLES))) and (directory / ADMIN).is_dir():
         identity = Identity.from_directory(directory / ADMIN)
     else:
         identity = Identity.from_environment()

@@ -11,7 +11,11 @@ import click
 from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import connect, with_apply
-from mesos_py.cli.commands.security.directory import directory_argument, open_authority
+from mesos_py.cli.commands.security.directory import (
+    DirectoryCommand,
+    directory_argument,
+    open_authority,
+)
 from mesos_py.cli.commands.security.logins import revoke_account
 from mesos_py.cli.options import json_option
 from mesos_py.cli.output import Column
@@ -34,7 +38,7 @@ _COLUMNS: Final = [
 ]
 
 
-@click.command(short_help="Revoke a principal's certificates and tokens.")
+@click.command(cls=DirectoryCommand, short_help="Revoke a principal's certificates and tokens.")
 @directory_argument
 @click.argument("name")
 @click.option("--id", "only", help="Revoke only this credential; see `security list`.")
@@ -63,14 +67,18 @@ def revoke(directory: Path, name: str, only: str | None, force: bool = False) ->
         return
     if force:
         raise InvalidValue("--force", name, "applies only to agents/HOST and @ACCOUNT")
-    if authority.ca.state().master_ids and all(e.principal != name for e in authority.issued()):
+    is_recorded = any(each.principal == name for each in authority.issued())
+    is_managed = bool(authority.ca.state().master_ids)
+    if is_managed and not is_recorded and not rights.is_named(authority.acls(), name):
         reason = (
             "has no certificate or token; name a machine as agents/HOST or masters/HOST, and a "
             "Unix account as @ACCOUNT"
         )
         raise NotFound("principal", name, reason)
-    for each in authority.revoke(name, only):
+    for each in (revoked := authority.revoke(name, only)):
         click.echo(f"Revoked {each.kind} {each.id} of {name}.")
+    if not revoked:
+        click.echo(f"Revoked the certificates of {name}, which another master has issued.")
     # Only warn if no administrator is left. Revoking a stolen credential must always succeed, even
     # if the ACLs are damaged.
     with contextlib.suppress(InvalidValue):
@@ -138,7 +146,7 @@ def _withdraw_roles(authority: Authority, name: str) -> None:
     reports.warn(f"any jobs of {name} can still launch tasks ({why}); use `mesos-py job stop`")
 
 
-@click.command("list", short_help="List the issued certificates and tokens.")
+@click.command("list", cls=DirectoryCommand, short_help="List the issued certificates and tokens.")
 @directory_argument
 @json_option
 def list_issued(directory: Path, as_json: bool) -> None:

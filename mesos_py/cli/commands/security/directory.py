@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
+
+from mesos_py.errors import Refused
+from mesos_py.security.directory import places
 
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
@@ -14,9 +18,58 @@ if TYPE_CHECKING:
 # The key in the click context that is true if the command was given --apply.
 APPLIES: Final = "mesos_py.security.applies"
 
+# The key that is true if the command was given no DIR.
+IS_DEFAULT: Final = "mesos_py.security.is_default"
+
 directory_argument: Final = click.argument(
     "directory", metavar="DIR", type=click.Path(file_okay=False, path_type=Path)
 )
+
+
+class DirectoryCommand(click.Command):
+    """A command whose first argument is the security directory of an existing cluster.
+
+    The argument is optional where `setup` has left a directory. If the directory has no keys of its
+    own, the command borrows those of the master.
+    """
+
+    def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
+        return [{"DIR": "[DIR]"}.get(each, each) for each in super().collect_usage_pieces(ctx)]
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        given, _, _ = self.make_parser(ctx).parse_args(list(args))
+        first = given.get("directory")
+        # A path cannot be a principal or a group, so a mistyped one is still reported as DIR.
+        names_directory = isinstance(first, str) and (
+            first.startswith(("/", ".", "~")) or os.path.isdir(f"{first}/policy")
+        )
+        if not (names_directory or given.get("help") or ctx.resilient_parsing):
+            if (default := _default_directory()) is not None:
+                ctx.meta[IS_DEFAULT], args = True, [str(default), *args]
+        return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        directory = ctx.params["directory"].absolute()
+        if (directory / "ca").exists() or not (directory / places.HOSTS_FILE).exists():
+            return super().invoke(ctx)
+        from mesos_py.cli.commands.setup.hosts import keys, ssh
+
+        with ssh.connections() as connect, keys.borrowing(keys.Keys(directory, connect)):
+            return super().invoke(ctx)
+
+
+def _default_directory() -> Path | None:
+    """Return the directory for a command without DIR, if this machine has one. Raises Refused."""
+    if (directory := places.default_directory()).exists():
+        return directory
+    if directory == places.ON_MASTER:
+        raise Refused(
+            "this master does not have the cluster's keys; run `mesos-py setup hosts` on the machine "
+            'that has them, or see "Replace the keys" in docs/operations/administrators.md'
+        )
+    if places.ON_MASTER.exists():
+        raise Refused("only root can use the cluster's keys; repeat the command with sudo")
+    return None
 
 
 def open_authority(directory: Path) -> Authority:
@@ -35,7 +88,8 @@ def policy_changed(authority: Authority) -> None:
 
 def warn_of_lockout(authority: Authority) -> None:
     """Warn if no administrator has a valid credential."""
-    if not authority.administrators():
+    # In a cluster from `setup`, root on a master always remains.
+    if not authority.ca.state().master_ids and not authority.administrators():
         warn(
             "no administrator has a valid certificate or token; add one with: mesos-py security "
             f"issue {quoted(authority.directory)} user NAME --admin"

@@ -13,6 +13,7 @@ from mesos_py.base.ids import check_role
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import (
+    DirectoryCommand,
     directory_argument,
     open_authority,
     quoted,
@@ -77,7 +78,7 @@ def init(
     )
 
 
-@click.command(short_help="Add or renew an agent, master or user.")
+@click.command(cls=DirectoryCommand, short_help="Add or renew an agent, master or user.")
 @directory_argument
 @click.argument("kind", type=click.Choice(["agent", "master", "user"]))
 @click.argument("name")

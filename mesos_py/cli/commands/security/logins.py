@@ -11,7 +11,12 @@ import click
 
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import connect, with_apply
-from mesos_py.cli.commands.security.directory import directory_argument, open_authority, split
+from mesos_py.cli.commands.security.directory import (
+    DirectoryCommand,
+    directory_argument,
+    open_authority,
+    split,
+)
 from mesos_py.cli.options import DURATION
 from mesos_py.config import fields
 from mesos_py.config.types import duration_text
@@ -24,7 +29,7 @@ if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
 
 
-@click.command(short_help="Let the members of Unix groups log in.")
+@click.command(cls=DirectoryCommand, short_help="Let the members of Unix groups log in.")
 @directory_argument
 @click.argument("groups", metavar="[GROUP[=ROLE]]...", nargs=-1)
 @click.option(
@@ -53,12 +58,12 @@ def admit(
 
     \b
     Examples:
-      mesos-py security admit prod lab --login-host gpu1 --apply
-      mesos-py security admit prod vision=vision 'guests=lab/{user}' --apply
-      mesos-py security admit prod @ann --apply  # undo `security revoke prod @ann`
+      sudo mesos-py security admit lab --login-host gpu1
+      sudo mesos-py security admit vision=vision 'guests=lab/{user}'
+      sudo mesos-py security admit @ann  # undo `security revoke @ann`
 
     Without ROLE, each member gets the role GROUP/ACCOUNT, so the limits of the role GROUP apply
-    to all members.
+    to all members. The GROUP '*' is everyone who has an account, with the role lab/ACCOUNT.
     """
     authority = open_authority(directory)
     with authority.ca.locked():

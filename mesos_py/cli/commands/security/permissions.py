@@ -11,7 +11,11 @@ from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import with_apply
-from mesos_py.cli.commands.security.directory import directory_argument, open_authority
+from mesos_py.cli.commands.security.directory import (
+    DirectoryCommand,
+    directory_argument,
+    open_authority,
+)
 from mesos_py.cli.commands.security.logins import accounts_of
 from mesos_py.cli.commands.security.selection import Selection, summary, update_defaults
 from mesos_py.cli.options import json_option
@@ -33,7 +37,7 @@ _COLUMNS: Final = [
 ]
 
 
-@click.command("rights", short_help="Show what a principal may do.")
+@click.command("rights", cls=DirectoryCommand, short_help="Show what a principal may do.")
 @directory_argument
 @click.argument("name")
 @json_option
@@ -64,7 +68,9 @@ def show_rights(directory: Path, name: str, as_json: bool) -> None:
     output.show(rows, _COLUMNS, as_json=as_json, empty=f"{name} has no rights")
 
 
-@click.command("remove-rights", short_help="Remove some or all rights of a principal.")
+@click.command(
+    "remove-rights", cls=DirectoryCommand, short_help="Remove some or all rights of a principal."
+)
 @directory_argument
 @click.argument("name")
 @click.option(

@@ -9,7 +9,12 @@ import click
 
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import with_apply
-from mesos_py.cli.commands.security.directory import directory_argument, open_authority, quoted
+from mesos_py.cli.commands.security.directory import (
+    DirectoryCommand,
+    directory_argument,
+    open_authority,
+    quoted,
+)
 
 # The result of each stage, and what the operator does next.
 _STAGES: Final = {
@@ -28,7 +33,7 @@ _STAGES: Final = {
 }
 
 
-@click.command("rotate-ca", short_help="Replace the CA in three stages.")
+@click.command("rotate-ca", cls=DirectoryCommand, short_help="Replace the CA in three stages.")
 @directory_argument
 @click.argument("stage", required=False, type=click.Choice(list(_STAGES)))
 @with_apply

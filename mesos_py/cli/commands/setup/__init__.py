@@ -5,20 +5,21 @@ from __future__ import annotations
 import click
 
 from mesos_py.cli.commands.setup import agent, master, tokens
-from mesos_py.cli.commands.setup.hosts.command import command as hosts_command
+from mesos_py.cli.commands.setup.hosts.command import here, hosts
 from mesos_py.cli.summaries import SUMMARIES
 
 
 @click.group(
     short_help=SUMMARIES["setup"],
-    commands=[hosts_command, tokens.cluster, tokens.token, master.command, agent.command],
+    commands=[here, hosts, tokens.cluster, tokens.token, master.command, agent.command],
 )
 def command() -> None:
     """Install a secure cluster as systemd services.
 
     \b
     Examples:
-      mesos-py setup hosts gpu1 gpu2 gpu3          # all steps, over SSH
+      sudo mesos-py setup here                     # on this server
+      sudo mesos-py setup hosts gpu2 gpu3          # add servers, over SSH
 
     \b
     Or step by step, with join tokens:

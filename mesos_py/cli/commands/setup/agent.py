@@ -35,6 +35,8 @@ DEFAULTS: Final = {
     "enforce-container-disk-quota": True,
 }
 _MANAGED: Final = ("master", "renew-from", "port-file", "recover")
+NVIDIA_DEVICES: Final = "gpus=nvidia.com/gpu"
+_NOT_FOUND: Final = 127
 _RETRY_S: Final = 2.0
 
 
@@ -106,6 +108,9 @@ def _configure(
     pids_limit = task_limits.default_pids_limit(agent.host.root)
     detected = {"ip": listen_ip(name), "cgroups-pids-limit": pids_limit}
     agent.configure({**DEFAULTS, **detected}, assignments, _MANAGED)
+    # Numbered GPUs in --resources are the operator's own description of the devices.
+    if "devices" not in agent.settings and "gpus" not in str(agent.settings.get("resources")):
+        _offer_gpus(agent)
     agent.settings |= {"hostname": name, "port-file": str(agent.host.runtime / "agent.port")}
     if token is not None:
         if configs.is_loopback(name) and not all(map(configs.is_loopback, token.master_ids)):
@@ -113,6 +118,15 @@ def _configure(
         agent.require_same_cluster(token.ca)
         agent.settings.setdefault("master", configs.master_at(list(token.master_ids)))
     agent.check()
+
+
+def _offer_gpus(agent: Daemon) -> None:
+    query = ("nvidia-smi", "--query-gpu=name", "--format=csv,noheader")
+    done = agent.host.execute("timeout", "-k", "5", "60", *query)
+    if not done.returncode and done.stdout.strip():
+        agent.settings["devices"] = NVIDIA_DEVICES
+    elif done.returncode not in (0, _NOT_FOUND):
+        print_warning("nvidia-smi fails, so no GPU is offered; once it works, repeat this command")
 
 
 def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s: float) -> None:

@@ -86,7 +86,8 @@ class Daemon(Service):
             if name in (*managed, "security-dir", "hostname"):
                 raise InvalidValue("--set", name, "is managed by `mesos-py setup`")
             self._assigned.append(name)
-            if value or (name not in known and name not in self.settings):
+            # No devices is a choice, which a later detection of GPUs must not override.
+            if value or name == "devices" or (name not in known and name not in self.settings):
                 self.settings[name] = value
             else:
                 self.settings.pop(name, None)
@@ -159,6 +160,7 @@ class Daemon(Service):
             # The "-" prefix lets the daemon start while the directory's file system is not mounted.
             replacements["[Service]"] = f"[Service]\nReadWritePaths=-{writable}"
         self.write_unit(replacements)
+        self.host.link(self.host.root / "usr/local/bin/mesos-py", self.host.program())
         if writable is not None and not writable.exists():
             self.host.run("install", "-d", "-m", "700", "-o", self.account, str(writable))
             self.request_restart()

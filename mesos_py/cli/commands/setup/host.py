@@ -151,6 +151,13 @@ class Host:
             write_atomically(path, data, mode=0o600, durable=True)
             self._set_access(path, _file_mode(group), group)
 
+    def link(self, path: Path, target: Path) -> None:
+        """Create a symbolic link, unless the path is taken by a file that exists."""
+        if not path.exists() and self.announce(f"link {path} to {target}"):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.unlink(missing_ok=True)
+            path.symlink_to(target)
+
     def make_directory(self, path: Path, group: str | None = None) -> None:
         """Create a world-readable directory. With `group`, only root and that group have access."""
         mode = {None: 0o755, "root": 0o700}.get(group, 0o750)

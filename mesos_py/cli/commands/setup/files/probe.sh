@@ -29,6 +29,7 @@ fact tools tools
 fact gpus gpus
 fact zookeeper ls "${zookeeper:-/nonexistent}/lib"
 fact master.joined ls /etc/mesos-py/master/join.token
+fact keys ls /etc/mesos-py/cluster
 fact agent.joined ls /etc/mesos-py/agent/cert.pem
 for kind in master agent; do
     unit=/etc/systemd/system/mesos-py-$kind.service

@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Collection, Iterable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import click
@@ -43,6 +43,14 @@ class Admin:
         argv = [sys.executable, "-Pm", "mesos_py.cli", f"--identity={self.identity}", *arguments]
         return subprocess.run(argv, env=env, input="", capture_output=True, text=True, check=False)
 
+    def change(self, *arguments: str) -> None:
+        """Run a command that must succeed after the hosts are set up. Raises Unavailable."""
+        if (done := self.run(*arguments)).returncode:
+            command = " ".join(arguments[:2])
+            raise Unavailable(
+                f"the hosts are set up, but `{command}` failed: {done.stderr.strip()}"
+            )
+
     def leader(self, masters: Iterable[str]) -> str | None:
         """Return the name of the leading master, if any master knows it."""
         context = Identity(ca_file=self.identity / CA_FILE).ssl_context()
@@ -68,14 +76,30 @@ class Admin:
                 raise Unavailable(problem)
             time.sleep(_POLL_S)
 
+    def agents(self) -> list[dict[str, Any]]:
+        """Return the rows of `agents --json`, or none if the cluster does not answer."""
+        return [] if (done := self.run("agents", "--json")).returncode else json.loads(done.stdout)
+
+    def absent_agents(self, names: Collection[str]) -> list[str]:
+        """Return the cluster's agents, other than those in `names`."""
+        present = {each["hostname"] for each in self.agents() if each["state"] != "gone"}
+        return sorted(present.difference(names))
+
+    def require_only_agents(self, names: Collection[str]) -> None:
+        """Raise Refused if the cluster has other agents, which a move would cut off."""
+        if others := " ".join(self.absent_agents(names)):
+            raise Refused(
+                f"the agents {others} must learn of the move too, so nothing was changed; also name "
+                "them, or remove those that no longer exist with `mesos-py gone`"
+            )
+
     def require_supported_agents(self) -> None:
         """Raise Refused if an agent with tasks is too old for the masters of this release."""
         # The upgrade may be the repair of a master that does not start. The daemons check again.
-        if (done := self.run("agents", "--json")).returncode:
-            return
-        rows = json.loads(done.stdout)
         old = [
-            each["hostname"] for each in rows if each["tasks"] and is_too_old(each["version"] or "")
+            each["hostname"]
+            for each in self.agents()
+            if each["tasks"] and is_too_old(each["version"] or "")
         ]
         if old:
             raise Refused(

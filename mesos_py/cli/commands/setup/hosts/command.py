@@ -1,43 +1,68 @@
-"""The command line of `setup hosts`."""
+"""The command lines of `setup here` and `setup hosts`."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
-import shutil
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Any, Final
 
 import click
 
-from mesos_py.cli.commands.security.directory import quoted, split
+from mesos_py.cli.commands.security.directory import split
 from mesos_py.cli.commands.setup.daemon import flags_class
-from mesos_py.cli.commands.setup.hosts import firewalls, release
-from mesos_py.cli.commands.setup.hosts.admin import Admin
+from mesos_py.cli.commands.setup.host import Host
+from mesos_py.cli.commands.setup.hosts import procedure, release, snapshot
 from mesos_py.cli.commands.setup.hosts.facts import KINDS
-from mesos_py.cli.commands.setup.hosts.inventory import Inventory
-from mesos_py.cli.commands.setup.hosts.logins import Logins
-from mesos_py.cli.commands.setup.hosts.rollout import Rollout
-from mesos_py.cli.commands.setup.hosts.ssh import Connection, checked_destination
-from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Survey, report
+from mesos_py.cli.commands.setup.hosts.ssh import THIS_HOST, checked_destination
+from mesos_py.cli.commands.setup.hosts.survey import Request
 from mesos_py.cli.commands.setup.options import dry_run_option, wait_option
 from mesos_py.cli.commands.setup.service import unit_path
-from mesos_py.cli.output import printable
 from mesos_py.config.flags import flags_of
-from mesos_py.errors import InvalidValue, Unavailable
-from mesos_py.security.directory.cluster import ClusterDirectory
+from mesos_py.errors import InvalidValue
+from mesos_py.security.directory import places
 
-
-@click.command("hosts", short_help="Install or upgrade a cluster over SSH.")
-@click.argument("hosts", metavar="[HOST]...", nargs=-1)
-@click.option(
+_admit_option: Final = click.option(
     "--admit",
     "groups",
     metavar="GROUP[=ROLE]",
     multiple=True,
-    help="Let this Unix group log in, by default with the role GROUP/ACCOUNT. Repeatable.",
+    help="Let this Unix group log in, by default with the role GROUP/ACCOUNT. '*' is everyone "
+    "who has an account. Repeatable.",
 )
+_set_option: Final = click.option(
+    "--set",
+    "assignments",
+    metavar="DAEMON.FLAG=VALUE",
+    multiple=True,
+    help="Set a flag of these hosts' masters or agents, as agent.attributes=rack:a. Repeatable.",
+)
+
+
+@click.command(short_help="Make this server a cluster.")
+@_admit_option
+@_set_option
+@wait_option
+@dry_run_option
+@click.pass_context
+def here(context: click.Context, **options: Any) -> None:
+    """Install a master and an agent on this server, with its GPUs, and verify the cluster.
+
+    \b
+    Examples:
+      sudo mesos-py setup here              # for everyone who has an account
+      sudo mesos-py setup here --admit lab  # only for the Unix group lab
+
+    The command copies this installation to /opt, and needs no SSH. Run it again to repair or
+    upgrade the server, and use `setup hosts` to add others.
+    """
+    context.invoke(hosts, names=(THIS_HOST,), **options)
+
+
+@click.command("hosts", short_help="Install, extend or upgrade a cluster over SSH.")
+@click.argument("names", metavar="[HOST]...", nargs=-1)
+@_admit_option
 @click.option(
     "--login-host",
     "login_hosts",
@@ -49,7 +74,8 @@ from mesos_py.security.directory.cluster import ClusterDirectory
     "--masters",
     metavar="HOST,...",
     multiple=True,
-    help="The masters. One that is not also a HOST gets no agent.  [default: the first HOST]",
+    help="The masters, or where to move the only master. One that is not also a HOST gets no "
+    "agent.  [default: the first HOST]",
 )
 @click.option(
     "--zookeeper",
@@ -57,13 +83,7 @@ from mesos_py.security.directory.cluster import ClusterDirectory
     default="",
     help="Where ZooKeeper is unpacked on each master. Required once with several masters.",
 )
-@click.option(
-    "--set",
-    "assignments",
-    metavar="DAEMON.FLAG=VALUE",
-    multiple=True,
-    help="Set a flag of these hosts' masters or agents, as agent.attributes=rack:a. Repeatable.",
-)
+@_set_option
 @click.option(
     "--archive",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
@@ -73,9 +93,8 @@ from mesos_py.security.directory.cluster import ClusterDirectory
     "--security-dir",
     "directory",
     type=click.Path(file_okay=False, path_type=Path),
-    default="~/mesos-py-cluster",
-    show_default=True,
-    help="The directory on this machine for the cluster's keys, policy and list of hosts.",
+    help="The security directory on this machine.  [default: /etc/mesos-py/cluster for root on a "
+    "master, else ~/mesos-py-cluster]",
 )
 @click.option("--rollback", is_flag=True, help="Return the hosts to the older --archive.")
 @click.option(
@@ -83,21 +102,25 @@ from mesos_py.security.directory.cluster import ClusterDirectory
     is_flag=True,
     help="Roll back even if that loses changes that were made after the upgrade.",
 )
+@click.option(
+    "--new-keys", is_flag=True, help="Replace lost or stolen keys. Every credential stops working."
+)
 @click.option("--forget", is_flag=True, help="Only remove each HOST from the list of hosts.")
 @wait_option
 @dry_run_option
-def command(
+def hosts(
     *,
-    hosts: tuple[str, ...],
+    names: tuple[str, ...],
     groups: tuple[str, ...],
     login_hosts: tuple[str, ...],
     masters: tuple[str, ...],
     zookeeper: str,
     assignments: tuple[str, ...],
     archive: Path | None,
-    directory: Path,
+    directory: Path | None,
     rollback: bool,
     accept_loss: bool,
+    new_keys: bool,
     forget: bool,
     wait_s: float,
     dry_run: bool,
@@ -108,66 +131,56 @@ def command(
     Examples:
       mesos-py setup hosts gpu1 gpu2 --admit lab  # gpu1 is also the master
       mesos-py setup hosts admin@gpu3             # add a host
+      mesos-py setup hosts --masters gpu3         # move the master
       mesos-py setup hosts                        # finish, repair or upgrade
 
-    Without HOST, the command acts on all hosts that it knows. Running tasks are not restarted.
+    Without HOST, the command acts on all hosts of the cluster. Running tasks are not restarted.
+    Under `sudo`, it runs `ssh` as the person who typed the command.
     """
-    directory = directory.expanduser()
     if accept_loss and not rollback:
         raise InvalidValue("--accept-loss", "true", "needs --rollback")
-    inventory = Inventory(directory)
+    if new_keys and (rollback or len(split(masters)) > 1):
+        raise InvalidValue("--new-keys", "true", "excludes --rollback and several --masters")
+    given = [checked_destination("HOST", each) for each in split(names)]
+    is_here = given == [THIS_HOST]
+    # On a server of a cluster, that cluster is meant unless the caller names a directory.
+    hints = [THIS_HOST] if directory is None and any(Host().etc.glob("*.conf")) else []
+    if directory is None:
+        directory = places.default_directory(is_new_master=is_here and not hints)
+    directory = directory.expanduser().absolute()
     if forget:
-        if not hosts or any(
-            (groups, login_hosts, masters, zookeeper, assignments, archive, rollback)
-        ):
+        changes = groups, login_hosts, masters, zookeeper, assignments, archive, rollback, new_keys
+        if not given or any(changes):
             raise InvalidValue("--forget", "true", "needs a HOST, and no option that changes hosts")
-        _forget(directory, inventory, hosts, dry_run=dry_run)
+        procedure.forget(directory, given, hints, wait_s, dry_run=dry_run)
         return
-    wanted, source = release.locate(archive)
-    request = Request(
-        hosts=[checked_destination("HOST", each) for each in split(hosts)],
-        masters=[checked_destination("--masters", each) for each in split(masters)],
-        directory=directory,
-        release=wanted,
-        assignments=_by_daemon(assignments),
-        zookeeper=zookeeper and unit_path("--zookeeper", Path(zookeeper)),
-        rollback=rollback,
-        accept_loss=accept_loss,
-        wait_s=wait_s,
-    )
-    admin = Admin(directory, wait_s)
-    with _connections() as connect:
-        plan = Survey(request, inventory, connect).plan()
-        logins = Logins(directory, plan, split(groups), split(login_hosts))
-        _show(plan, request)
-        rollout = Rollout(request, plan, inventory, admin)
-        if rollback and not rollout.changes_release:
-            if archive is None:
-                raise click.UsageError(f"--rollback needs the older --archive, not {wanted.name}")
-            click.echo(f"The hosts already run {wanted.name}, so there is nothing to roll back.")
-        if dry_run:
-            rollout.describe()
-            logins.describe()
-            return
-        with firewalls.advising(plan, inventory, connect):
-            if failed := ", ".join(rollout.run(source)):
-                raise Unavailable(f"{failed} failed; fix the cause and repeat the command")
-            admin.wait_for_agents([t.agent_name for t in plan.targets if "agent" in t.kinds])
-    _finish(admin, logins)
-    if rollback:
-        click.echo(
-            f"Use the mesos-py of {wanted.name} from now on; a newer one warns about versions.\n"
-            "Check `mesos-py job status` in two minutes for runs that need your decision."
+    with _release(archive, may_copy=is_here) as (wanted, source):
+        request = Request(
+            hosts=given,
+            masters=[checked_destination("--masters", each) for each in split(masters)],
+            groups=split(groups),
+            login_hosts=split(login_hosts),
+            directory=directory,
+            release=wanted,
+            assignments=_by_daemon(assignments),
+            zookeeper=zookeeper and unit_path("--zookeeper", Path(zookeeper)),
+            rollback=rollback,
+            accept_loss=accept_loss,
+            new_keys=new_keys,
+            wait_s=wait_s,
         )
+        procedure.set_up(request, source, hints, has_archive=bool(archive), dry_run=dry_run)
 
 
-def _finish(admin: Admin, logins: Logins) -> None:
-    """Run the steps that need the whole cluster, as its administrator."""
-    logins.apply(admin)
-    admin.require_health()
-    click.echo(
-        f"The cluster is ready. Act as admin: export MESOS_PY_IDENTITY={quoted(admin.identity)}"
-    )
+@contextlib.contextmanager
+def _release(archive: Path | None, *, may_copy: bool) -> Iterator[tuple[release.Release, Path]]:
+    """Yield the release to install, and its archive or directory."""
+    if archive is not None or release.running() is not None or not may_copy:
+        yield release.locate(archive)
+        return
+    with tempfile.TemporaryDirectory() as scratch:
+        root = Path(scratch, "mesos-py")
+        yield snapshot.build(root), root
 
 
 def _by_daemon(assignments: Sequence[str]) -> dict[str, list[str]]:
@@ -181,40 +194,3 @@ def _by_daemon(assignments: Sequence[str]) -> dict[str, list[str]]:
             raise InvalidValue("--set", key, f"is not a flag of `mesos-py {kind}`")
         found[kind].append(f"{name}={value}")
     return found
-
-
-@contextlib.contextmanager
-def _connections() -> Iterator[Callable[[str], Connection]]:
-    if shutil.which("ssh") is None:
-        raise Unavailable("ssh is not on PATH; install OpenSSH's client")
-    # TMPDIR can be too long for the path of a socket.
-    with tempfile.TemporaryDirectory(dir="/tmp") as sockets, contextlib.ExitStack() as stack:
-
-        @functools.cache
-        def connect(destination: str) -> Connection:
-            path = Path(tempfile.mkdtemp(dir=sockets), "ssh")
-            return stack.enter_context(contextlib.closing(Connection(destination, path)))
-
-        yield connect
-
-
-def _show(plan: Plan, request: Request) -> None:
-    for each in plan.targets:
-        click.echo(
-            printable(f"{each.name}: {' and '.join(each.kinds)}, {each.facts.describe_gpus()}")
-        )
-        if "agent" in each.kinds and (text := each.facts.gpu_warning(request.assignments["agent"])):
-            report(each.name, f"warning: {text}; see docs/guides/gpus.md")
-
-
-def _forget(
-    directory: Path, inventory: Inventory, hosts: tuple[str, ...], *, dry_run: bool
-) -> None:
-    for given in split(hosts):
-        if inventory.hosts.pop(name := inventory.name_of(given), None) is None:
-            raise InvalidValue("HOST", given, "is not in the cluster's list of hosts")
-        if name in ClusterDirectory(directory).master_ids:
-            raise InvalidValue("HOST", given, "is a master; see docs/operations/zookeeper.md")
-    if not dry_run:
-        inventory.save()
-    click.echo(f"{'Would forget' if dry_run else 'Forgot'} {', '.join(hosts)}.")

@@ -6,7 +6,7 @@ import base64
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from mesos_py.cli.commands.setup.hosts import release
@@ -14,9 +14,10 @@ from mesos_py.cli.commands.setup.hosts.release import Release
 from mesos_py.cli.commands.setup.master import OWN_FLAGS
 from mesos_py.cli.commands.setup.service import MANUAL
 from mesos_py.config import textfiles
+from mesos_py.security.directory import configs
 
 KINDS: Final = ("master", "agent")
-NVIDIA_DEVICES: Final = "devices=gpus=nvidia.com/gpu"
+LOST: Final = 'if they are lost, see "Replace the keys" in docs/operations/administrators.md'
 _NEEDED_MB: Final = 1024
 _MAX_CLOCK_ERROR_S: Final = 300
 
@@ -47,6 +48,11 @@ class Facts:
         found = self.settings("master").items()
         return {k: _as_text(v) for k, v in found if k.replace("_", "-") not in OWN_FLAGS}
 
+    def is_agent_of(self, masters: Collection[str]) -> bool:
+        """Return whether the host's agent is set to connect to any of these masters."""
+        configured = self.settings("agent").get("master", "")
+        return any(each in masters for each in configs.hosts_at(configured))
+
     def other_program(self, kind: str, wanted: Release) -> str:
         """Return the program that a daemon runs if it is from another release, or else ""."""
         return "" if (program := self[f"{kind}.program"]) == wanted.program else program
@@ -57,11 +63,15 @@ class Facts:
         found = (release.parse(text, release.RELEASES) for text in texts if text)
         return next((each.name for each in found if each.order > wanted.order), "")
 
-    def problems(self, wanted: Release, ca: str, now_s: float) -> Iterator[str]:
-        """Yield the reasons why the host cannot run `wanted` in the cluster that trusts `ca`."""
+    def problems(self, wanted: Release, ca: str | None, now_s: float) -> Iterator[str]:
+        """Yield the reasons why the host cannot run `wanted` in the cluster that trusts `ca`.
+
+        If `ca` is None, the host may belong to any cluster.
+        """
         if self["machine"] != wanted.machine:
             yield f"its processor is {self['machine']}, but the archive is for {wanted.machine}"
-        if tuple(map(int, re.findall(r"\d+", self["libc"]))) < release.MIN_GLIBC:
+        glibc = tuple(map(int, re.findall(r"\d+", self["libc"])))
+        if glibc < release.MIN_GLIBC and not wanted.build.startswith(release.FROM_PIP):
             needed = ".".join(map(str, release.MIN_GLIBC))
             yield f"it has {self['libc'] or 'no glibc'}, but the archive needs glibc {needed}"
         if not self["systemd"]:
@@ -77,35 +87,19 @@ class Facts:
         for kind in KINDS:
             if manual := self[f"{kind}.manual"]:
                 yield f"{manual.split()[0]} {MANUAL}"
-            elif (own := _certificates(self[f"{kind}.ca"])) and own.isdisjoint(_certificates(ca)):
-                yield f"its {kind} belongs to another cluster; pass that cluster's --security-dir"
+                continue
+            own = _certificates(self[f"{kind}.ca"])
+            if own and ca is not None and own.isdisjoint(_certificates(ca)):
+                whose = "another cluster" if ca else "a cluster whose keys are on no master"
+                yield f"its {kind} belongs to {whose}; pass those keys as --security-dir, or {LOST}"
 
     @property
     def gpus(self) -> list[str]:
         return [] if self["gpus"] == "failed" else self["gpus"].splitlines()
 
-    def gpu_flags(self, assignments: Sequence[str]) -> list[str]:
-        """Return the flags that offer a new agent's GPUs, unless the operator has chosen others."""
-        is_new = not self.settings("agent")
-        return [NVIDIA_DEVICES] if self.gpus and is_new and not _sets_devices(assignments) else []
-
     def describe_gpus(self) -> str:
         models = ", ".join(f"{count} x {name}" for name, count in Counter(self.gpus).items())
         return models or ("GPUs unknown" if self["gpus"] else "no GPUs")
-
-    def gpu_warning(self, assignments: Sequence[str]) -> str:
-        """Return why the agent will not offer the host's GPUs, or ""."""
-        if "devices" in self.settings("agent") or _sets_devices(assignments):
-            return ""
-        fix = f"repeat this command for the host with --set agent.{NVIDIA_DEVICES}"
-        if self["gpus"] and not self.gpus:
-            return f"nvidia-smi fails, so no GPU was detected; once it works, {fix}"
-        is_unassigned = self.gpus and not self.gpu_flags(assignments)
-        return f"the agent does not assign its GPUs; {fix}" if is_unassigned else ""
-
-
-def _sets_devices(assignments: Sequence[str]) -> bool:
-    return any(each.partition("=")[0] == "devices" for each in assignments)
 
 
 def _certificates(pem: str) -> set[str]:

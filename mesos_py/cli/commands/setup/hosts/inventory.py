@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -11,6 +12,7 @@ from mesos_py.base.atomic_files import write_durably
 from mesos_py.cli.commands.setup.hosts.ssh import checked_destination
 from mesos_py.config import fields, textfiles
 from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.security.directory.places import HOSTS_FILE
 
 FORMAT: Final = 1
 
@@ -29,7 +31,7 @@ class Inventory:
     """The hosts by their names in the cluster. The constructor raises InvalidValue."""
 
     def __init__(self, directory: Path) -> None:
-        self._path = directory / "hosts.json"
+        self._path = directory / HOSTS_FILE
         self.hosts: dict[str, Entry] = {}
         if not self._path.exists():
             return
@@ -56,6 +58,25 @@ class Inventory:
         """Return the recorded SSH destination of a host, unless `given` has its own user."""
         name = self.name_of(given)
         return self.hosts[name].ssh if name and "@" not in given else given
+
+    def adopt(self, masters: Sequence[Inventory]) -> bool:
+        """Take the hosts from the masters' lists, and return whether that changed anything.
+
+        The caller's own ways to reach the hosts stay.
+        """
+        found = {name: entry for each in reversed(masters) for name, entry in each.hosts.items()}
+        for name in found.keys() & self.hosts.keys():
+            found[name] = replace(found[name], ssh=self.hosts[name].ssh)
+        is_changed = bool(found) and found != self.hosts
+        self.hosts = found or self.hosts
+        return is_changed
+
+    def save_for_master(self, directory: Path) -> None:
+        """Write the list to a master's directory, without the caller's own users and aliases."""
+        if self.hosts:
+            theirs = Inventory(directory)
+            theirs.hosts = {name: replace(entry, ssh=name) for name, entry in self.hosts.items()}
+            theirs.save()
 
     def save(self) -> None:
         hosts = {name: asdict(entry) for name, entry in self.hosts.items()}

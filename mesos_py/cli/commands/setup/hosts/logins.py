@@ -3,28 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 
 import click
 
 from mesos_py.cli.commands.security.logins import describe, extended
 from mesos_py.cli.commands.setup.hosts.admin import Admin
 from mesos_py.cli.commands.setup.hosts.inventory import without_user
-from mesos_py.cli.commands.setup.hosts.survey import Plan, Target
-from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.cli.commands.setup.hosts.ssh import THIS_HOST
+from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Target
+from mesos_py.errors import InvalidValue
 from mesos_py.security.authority import Authority
 from mesos_py.security.directory.cluster import ClusterDirectory
-from mesos_py.security.logins.admission import Admission
+from mesos_py.security.logins.admission import EVERYONE, Admission
 
 
 class Logins:
     """The groups and hosts to admit. The constructor checks them, and raises InvalidValue."""
 
-    def __init__(
-        self, directory: Path, plan: Plan, groups: Sequence[str], hosts: Sequence[str]
-    ) -> None:
+    def __init__(self, request: Request, plan: Plan) -> None:
+        directory, groups, hosts = request.directory, request.groups, request.login_hosts
         exists = ClusterDirectory.exists(directory)
         old = Authority(directory).authorizer().admission if exists else Admission()
+        is_alone = list(request.hosts) == [THIS_HOST] and "master" in plan.targets[0].kinds
+        if is_alone and not (groups or old.groups or old.hosts or request.new_keys):
+            groups = [EVERYONE]
         agents = [each for each in plan.targets if "agent" in each.kinds]
         chosen = [_find(agents, each) for each in hosts]
         if not hosts and (groups or old.hosts):
@@ -36,7 +38,7 @@ class Logins:
         options = [f"--login-host={each}" for each in names]
         self._arguments = [*options, "--", str(directory), *groups] if groups or names else []
         asked = [each for each in agents if each.agent_name in self._new.hosts]
-        for group in self._new.groups.keys() - old.groups.keys():
+        for group in self._new.groups.keys() - old.groups.keys() - {EVERYONE}:
             if asked and not any(_has_group(each, group) for each in asked):
                 where = " or ".join(each.name for each in asked)
                 raise InvalidValue("--admit", group, f"is not a Unix group on {where}")
@@ -49,13 +51,7 @@ class Logins:
     def apply(self, admin: Admin) -> None:
         """Change the policy of the running cluster. Raises Unavailable."""
         if self._arguments:
-            done = admin.run("security", "admit", "--apply", *self._arguments)
-            if done.returncode:
-                raise Unavailable(
-                    f"the hosts are set up, but not the logins: {done.stderr.strip()}"
-                )
-            click.echo(describe(self._new))
-            click.echo(f"On other machines, people run: mesos-py login USER@{self._new.hosts[0]}")
+            admin.change("security", "admit", "--apply", *self._arguments)
 
 
 def _find(agents: Sequence[Target], given: str) -> Target:

@@ -18,6 +18,8 @@ FORMAT: Final = 1
 MANIFEST: Final = "release.json"
 CHECK_FORMATS: Final = "python/libexec/check_formats.py"
 ROLL_BACK: Final = "python/libexec/roll_back.py"
+# The start of the `build` of a release that is a copy of an installation from pip.
+FROM_PIP: Final = "pip"
 MIN_GLIBC: Final = (2, 34)
 # Each release has its own directory, because running tasks keep using the files of the old one.
 RELEASES: Final = "/opt/mesos-py-releases"
@@ -70,14 +72,19 @@ def parse(data: str | bytes, source: str) -> Release:
     raise InvalidValue("archive", source, f"has an invalid {MANIFEST}")
 
 
+def running() -> Path | None:
+    """Return the directory of the release that this process is from, if any."""
+    root = Path(sys.prefix).parent
+    return root if (root / MANIFEST).is_file() else None
+
+
 def locate(archive: Path | None) -> tuple[Release, Path]:
     """Return the release in `archive`, or else the running one, and its path.
 
     Raises InvalidValue.
     """
     if archive is None:
-        root = Path(sys.prefix).parent
-        if not (root / MANIFEST).is_file():
+        if (root := running()) is None:
             reason = "is required, because this mesos-py is not from an archive; run `make dist`"
             raise InvalidValue("--archive", "", reason)
         return parse((root / MANIFEST).read_bytes(), str(root)), root
@@ -97,7 +104,8 @@ def pack(root: Path, archive: Path, level: int = 1) -> Path:
     with tarfile.open(archive, "w:gz", compresslevel=level, format=tarfile.GNU_FORMAT) as tar:
         # Name the parts, because the operator may keep private files in the same directory.
         for name in (MANIFEST, "LICENSE", "licenses", "bin", "python"):
-            tar.add(root / name, f"{root.name}/{name}", filter=_public)
+            if (root / name).exists():
+                tar.add(root / name, f"{root.name}/{name}", filter=_public)
     return archive
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -10,11 +11,13 @@ from typing import Final
 
 import click
 
-from mesos_py.cli.commands.setup.hosts import release
+from mesos_py.cli.commands.setup.hosts import move, recovery, release
 from mesos_py.cli.commands.setup.hosts.admin import Admin
 from mesos_py.cli.commands.setup.hosts.facts import KINDS
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
+from mesos_py.cli.commands.setup.hosts.keys import Keys
 from mesos_py.cli.commands.setup.hosts.rollback import Rollback, undo_migration
+from mesos_py.cli.commands.setup.hosts.ssh import Local
 from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Target, report
 from mesos_py.config.flags import print_warning
 from mesos_py.errors import Refused, Unavailable
@@ -39,7 +42,10 @@ _LINK: Final = (
 class Rollout:
     """The changes of one run of `setup hosts`."""
 
-    def __init__(self, request: Request, plan: Plan, inventory: Inventory, admin: Admin) -> None:
+    def __init__(
+        self, request: Request, plan: Plan, inventory: Inventory, admin: Admin, keys: Keys
+    ) -> None:
+        self._keys = keys
         self._request, self._plan, self._inventory, self._admin = request, plan, inventory, admin
         self._release = request.release
         self._lacking = [
@@ -71,8 +77,8 @@ class Rollout:
 
     def describe(self) -> None:
         """Print what `run` would do."""
-        if not ClusterDirectory.exists(self._request.directory):
-            click.echo(f"would create {self._request.directory}")
+        if self._request.new_keys or not ClusterDirectory.exists(self._request.directory):
+            click.echo(f"would create the cluster's keys on {', '.join(self._plan.master_ids)}")
         for target in self._lacking:
             click.echo(f"{target.name}: would copy release {self._release.name}")
         if self._request.rollback and self._lacking:
@@ -85,11 +91,13 @@ class Rollout:
             click.echo(f"{target.name}: would {self._summary(target, kind)}")
 
     def run(self, source: Path) -> list[str]:
-        """Set up the hosts from an archive or its directory, and return the new ones that failed.
+        """Set up the hosts from an archive or its directory, and return those that could not join.
 
-        Raises MesosPyError at once if a master or an existing agent fails.
+        Raises MesosPyError at once if a master or a connected agent fails.
         """
-        request, recorded = self._request, self._inventory.hosts
+        request = self._request
+        if self._plan.old_master is not None:
+            self._admin.require_only_agents([each.agent_name for each in self._plan.targets])
         self._copy(source)
         rollback = Rollback(self._release, self._steps if request.rollback else ())
         rollback.describe()
@@ -100,13 +108,7 @@ class Rollout:
             self._back_up()
         elif rollback.restores_registry:
             self._back_up()
-        if not ClusterDirectory.exists(request.directory):
-            click.echo(f"Creating {request.directory}. Keep it private, and back it up.")
-        cluster = ClusterDirectory.ensure(request.directory, self._plan.master_ids)
-        for each in self._plan.targets:
-            before = recorded[each.name].release if each.name in recorded else ""
-            recorded[each.name] = Entry(each.ssh.destination, "agent" in each.kinds, before)
-        self._inventory.save()
+        cluster = self._prepare_directory()
         failed = []
         for number, (target, kind) in enumerate(self._steps, 1):
             click.echo(
@@ -114,14 +116,16 @@ class Rollout:
             )
             try:
                 rollback.prepare(target, kind, accept_loss=request.accept_loss)
-                self._set_up(cluster, target, kind)
+                with self._moving(target, kind):
+                    self._set_up(cluster, target, kind)
             except KeyboardInterrupt:
                 print_warning(f"the {kind} on {target.name} may be stopped; repeat the command now")
                 raise
             except Unavailable as error:
                 report(target.name, error.message)
                 self._revert(target, kind)
-                if kind == "master" or target.facts["agent.joined"]:
+                # After a move or new keys, the remaining agents are cut off until their turn.
+                if kind == "master" or not self._needs_agent_token(target):
                     raise Unavailable(
                         f"stopped at the {kind} on {target.name}; "
                         "fix the cause and repeat the command"
@@ -129,8 +133,37 @@ class Rollout:
                 failed.append(target.name)
         return failed
 
+    def _prepare_directory(self) -> ClusterDirectory:
+        request, plan, recorded = self._request, self._plan, self._inventory.hosts
+        if request.new_keys:
+            recovery.replace_directory(request.directory, plan.master_ids, plan.targets)
+            recorded.clear()
+        elif plan.old_master is None:
+            ClusterDirectory.ensure(request.directory, plan.master_ids)
+        for each in plan.targets:
+            before = recorded[each.name].release if each.name in recorded else ""
+            destination = each.name if isinstance(each.ssh, Local) else each.ssh.destination
+            recorded[each.name] = Entry(destination, "agent" in each.kinds, before)
+        self._inventory.save()
+        return ClusterDirectory(request.directory)
+
+    def _moving(self, target: Target, kind: str) -> contextlib.AbstractContextManager[None]:
+        if kind != "master" or self._plan.old_master is None:
+            return contextlib.nullcontext()
+        return move.moving(self._plan.old_master, target, self._keys, self._release.program)
+
+    def _needs_agent_token(self, target: Target) -> bool:
+        has_joined = target.facts["agent.joined"] and target.facts.is_agent_of(
+            self._plan.master_ids
+        )
+        return self._request.new_keys or not has_joined
+
     def _summary(self, target: Target, kind: str) -> str:
         verb = "check" if target.facts.settings(kind) else "set up"
+        if kind == "master" and self._plan.old_master is not None:
+            return f"take over the master from {self._plan.old_master.name}"
+        if verb == "check" and (kind == "agent" or self._request.new_keys):
+            verb = "reconnect" if self._needs_agent_token(target) else verb
         if target.facts.other_program(kind, self._release):
             verb = "roll back" if self._request.rollback else "upgrade"
         flags = ", ".join(self._flags(target, kind))
@@ -138,7 +171,7 @@ class Rollout:
 
     def _flags(self, target: Target, kind: str) -> list[str]:
         given = self._request.assignments[kind]
-        return [*given, *(target.facts.gpu_flags(given) if kind == "agent" else target.inherited)]
+        return [*given, *(target.inherited if kind == "master" else ())]
 
     def _copy(self, source: Path) -> None:
         if not self._lacking:
@@ -154,6 +187,8 @@ class Rollout:
                 target.ssh.run_as_root("sh", "-ec", _UNPACK, self._release.directory, data=data)
             except Unavailable as error:
                 report(target.name, error.message)
+                if self._release.build.startswith(release.FROM_PIP) and "python3" in error.message:
+                    report(target.name, "it lacks this Python; install that, or use the archive")
                 return False
             click.echo(f"{target.name}: copied")
             return True
@@ -175,20 +210,23 @@ class Rollout:
     def _set_up(self, cluster: ClusterDirectory, target: Target, kind: str) -> None:
         request, facts, entry = self._request, target.facts, self._inventory.hosts[target.name]
         flags, stored, token = self._flags(target, kind), facts.settings(kind), None
-        has_joined = bool(stored and facts[f"{kind}.joined"])
         if kind == "master":
+            has_joined = stored and facts["master.joined"] and not request.new_keys
             options = [f"--zookeeper={request.zookeeper}"] if request.zookeeper else []
             if not has_joined or set(stored.get("issuer-masters", ())) != set(cluster.master_ids):
                 token = cluster.master_token(target.name, _TOKEN_LIFETIME)
+            # The master gets the keys first, so that no failure leaves them only on this machine.
+            self._keys.save(target.name, target.ssh)
         else:
             options = [f"--address={target.address}"] if target.address else []
             name = target.agent_name
             options.append(f"--name={name}")
-            if not has_joined:
+            if self._needs_agent_token(target):
                 # A recorded host that has lost its certificate was reinstalled.
-                token = cluster.agent_token(
-                    _TOKEN_LIFETIME, may_replace=bool(entry.release), hosts=[name]
-                )
+                may_replace = bool(entry.release) or request.new_keys
+                token = cluster.agent_token(_TOKEN_LIFETIME, may_replace=may_replace, hosts=[name])
+        if request.new_keys:
+            recovery.forget_cluster(target, kind)
         options += [f"--set={each}" for each in flags] + ["--join=-"] * bool(token)
         command = (self._release.program, "setup", kind, f"--wait={request.wait_s:f}s", *options)
         output = target.ssh.run_as_root(*command, data=token.encode().encode() if token else b"")

@@ -4,25 +4,34 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
-import socket
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 import click
-import psutil
 
 from mesos_py.cli.commands.setup.hosts.facts import KINDS, Facts
 from mesos_py.cli.commands.setup.hosts.inventory import Inventory, without_user
 from mesos_py.cli.commands.setup.hosts.release import RELEASES, Release
-from mesos_py.cli.commands.setup.hosts.ssh import Connection
+from mesos_py.cli.commands.setup.hosts.ssh import (
+    THIS_HOST,
+    Connection,
+    Local,
+    is_this_host,
+    resolve_here,
+)
 from mesos_py.cli.commands.setup.service import MARK, shipped
 from mesos_py.cli.output import printable
 from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable
 from mesos_py.security.directory.cluster import ClusterDirectory, assign_ids
 from mesos_py.security.directory.configs import is_loopback
 from mesos_py.security.directory.names import checked_host
+
+LOST_MASTER: Final = (
+    'if the master is lost, see "Replace the keys" in docs/operations/administrators.md'
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -31,12 +40,15 @@ class Request:
 
     hosts: Sequence[str]
     masters: Sequence[str]
+    groups: Sequence[str] = ()
+    login_hosts: Sequence[str] = ()
     directory: Path
     release: Release
     assignments: Mapping[str, Sequence[str]]
     zookeeper: str
     rollback: bool
     accept_loss: bool = False
+    new_keys: bool = False
     wait_s: float
 
 
@@ -64,6 +76,8 @@ class Plan:
 
     targets: Sequence[Target]
     master_ids: Mapping[str, int]
+    # The host from which the only master moves away.
+    old_master: Target | None = None
 
 
 def report(host: str, text: str) -> None:
@@ -80,10 +94,9 @@ class Survey:
     ) -> None:
         self._request, self._inventory, self._connect = request, inventory, connect
         self._failed: list[str] = []
-        self._passwords: list[str] = []
-        self._ca = ""
+        self._ca: str | None = None if request.new_keys else ""
         self._master_ids: Mapping[str, int] = {}
-        if ClusterDirectory.exists(request.directory):
+        if ClusterDirectory.exists(request.directory) and not request.new_keys:
             cluster = ClusterDirectory(request.directory)
             self._master_ids = cluster.master_ids
             self._ca = cluster.authority.ca.trusted_pem().decode()
@@ -92,17 +105,23 @@ class Survey:
         """Print every host's problems. Raises MesosPyError if there are any."""
         request, recorded = self._request, self._inventory.hosts
         destinations: dict[str, str] = {}
-        for given in (*(request.hosts or recorded), *request.masters):
+        masters = [self._key(each) for each in request.masters]
+        is_move = len(masters) == len(self._master_ids) == 1 and masters[0] not in self._master_ids
+        # All agents must hear of a move.
+        others = [*recorded, *self._master_ids] if is_move else []
+        for given in (*(request.hosts or recorded), *request.masters, *others):
             destinations.setdefault(self._key(given), self._inventory.destination(given))
         if not destinations:
             reason = f"is required, because {request.directory} (--security-dir) lists no hosts"
             raise InvalidValue("HOST", "", reason)
         targets = {key: found for key, each in destinations.items() if (found := self._probe(each))}
+        if is_move and not self._master_ids.keys() <= targets.keys():
+            click.echo(LOST_MASTER, err=True)
         self._stop_after_failures()
 
-        masters = [self._key(each) for each in request.masters]
         if not masters and not self._master_ids:
-            masters = list(targets)[:1]
+            installed = [key for key, each in targets.items() if each.facts.settings("master")]
+            masters = installed or list(targets)[:1]
         peers = [each.ssh for each in targets.values()]
         peers += (self._connect(recorded[n].ssh) for n in self._master_ids if n in recorded)
         for key, target in targets.items():
@@ -110,7 +129,8 @@ class Survey:
         self._stop_after_failures()
 
         master_ids = self._choose_masters([targets[key].name for key in masters])
-        plan = Plan(list(targets.values()), master_ids)
+        old = (t for t in targets.values() if t.name in self._master_ids.keys() - master_ids.keys())
+        plan = Plan(list(targets.values()), master_ids, next(old, None))
         for key, target in targets.items():
             wanted = {"master": target.name in master_ids, "agent": self._is_agent(key, target)}
             target.kinds = tuple(kind for kind in KINDS if wanted[kind])
@@ -123,6 +143,9 @@ class Survey:
         return plan
 
     def _key(self, given: str) -> str:
+        if given == THIS_HOST:
+            known = (name for name in self._inventory.hosts if is_this_host(name))
+            return next(known, THIS_HOST)
         return self._inventory.name_of(given) or without_user(given)
 
     def _fail(self, host: str, *problems: str) -> None:
@@ -138,7 +161,7 @@ class Survey:
         click.echo(f"{destination}: checking")
         ssh, request = self._connect(destination), self._request
         try:
-            ssh.become_root(self._passwords)
+            ssh.become_root()
             command = ("sh", "-s", RELEASES, request.zookeeper, MARK)
             facts = Facts.parse(ssh.run_as_root(*command, data=shipped("probe.sh").encode()))
             self._fail(destination, *facts.problems(request.release, self._ca, time.time()))
@@ -155,12 +178,15 @@ class Survey:
         if target.name and any(map(target.facts.settings, KINDS)):
             return
         names = target.ssh.host_names()
+        is_local = isinstance(target.ssh, Local)
         own = {*target.facts["addresses"].split(), *filter(_is_address, names[1:])}
         own = {each for each in own if not is_loopback(each)}
         # An SSH alias may exist only on the caller's machine, so also try the host's own name.
         names = [target.name] if target.name else [*names, target.facts["hostname"], *sorted(own)]
         for name in sorted(names, key=lambda n: (n not in self._master_ids, _is_address(n))):
-            answers = [_resolve_here(name)] if is_master or _is_address(name) else []
+            if is_loopback(name):
+                continue
+            answers = [resolve_here(name)] if is_master or is_local or _is_address(name) else []
             for peer in () if _is_address(name) else peers:
                 # A master that is down must not keep a host from joining.
                 with contextlib.suppress(Unavailable):
@@ -170,11 +196,16 @@ class Survey:
             if all(each & own for each in answers or [set()]):
                 with contextlib.suppress(InvalidValue):
                     target.name = checked_host("HOST", name)
-                    target.address = min((ip for ip in answers[-1] & own if "." in ip), default="")
+                    # If no other host has chosen among several addresses, the agent does.
+                    shared = sorted(ip for ip in answers[-1] & own if "." in ip)
+                    if shared and (len(shared) == 1 or len(answers) > 1 or not is_local):
+                        target.address = shared[0]
                     return
         self._fail(target.ssh.destination, f"other hosts cannot find it as {' or '.join(names)}")
 
     def _choose_masters(self, names: Sequence[str]) -> Mapping[str, int]:
+        if len(names) == len(self._master_ids) == 1:
+            return assign_ids(names, self._master_ids)
         if names and (dropped := [each for each in self._master_ids if each not in names]):
             reason = f"omits {dropped[0]}; to remove a master, see docs/operations/zookeeper.md"
             raise InvalidValue("--masters", ",".join(names), reason)
@@ -197,7 +228,22 @@ class Survey:
             yield f"the host {target.name} is named twice"
         if (newer := facts.newer_release(request.release)) and not request.rollback:
             yield f"it runs the newer release {newer}; use that archive, or add --rollback"
-        if facts.settings("master") and "master" not in target.kinds:
+        if "agent" in target.kinds and not facts.is_agent_of(plan.master_ids):
+            for name in plan.master_ids:
+                if not (_is_address(name) or name == target.name or target.ssh.resolve(name)):
+                    yield f"it cannot find the master {name}; add that name to its /etc/hosts"
+        yield from self._master_conflicts(target, plan)
+
+    def _master_conflicts(self, target: Target, plan: Plan) -> Iterator[str]:
+        facts, request = target.facts, self._request
+        if request.new_keys and "zk" in facts.settings("master"):
+            yield "--new-keys needs a single master; for several, use `mesos-py security rotate-ca`"
+        if target is plan.old_master:
+            if not facts.settings("master"):
+                yield f"it has no master to move; {LOST_MASTER}"
+            elif facts.other_program("master", request.release):
+                yield "it runs another release; upgrade the cluster before you move its master"
+        elif facts.settings("master") and "master" not in target.kinds:
             yield "its master is no longer in the cluster; run `mesos-py setup master --undo` there"
         if "master" in target.kinds and len(plan.master_ids) > 1:
             absent = sorted(plan.master_ids.keys() - {each.name for each in plan.targets})
@@ -268,13 +314,3 @@ def _is_address(name: str) -> bool:
     with contextlib.suppress(ValueError):
         return bool(ipaddress.ip_address(name))
     return False
-
-
-def _resolve_here(name: str) -> set[str]:
-    with contextlib.suppress(OSError, UnicodeError):
-        found = {str(each[4][0]) for each in socket.getaddrinfo(name, None)}
-        if "127.0.1.1" in found:
-            # The command runs on that host itself.
-            return {each.address for device in psutil.net_if_addrs().values() for each in device}
-        return found
-    return set()
