@@ -89,6 +89,7 @@ nav:
       - operations/index.md
       - Set up:
           - operations/install.md
+          - operations/administrators.md
           - operations/install-with-tokens.md
           - operations/manual-install.md
           - operations/zookeeper.md

@@ -4,7 +4,7 @@
         lab.sh("ops", "tar xf mesos-py-*.tar.gz; mesos-py-*/bin/mesos-py setup hosts gpu1 gpu2")
         lab.sh("ann", "ssh gpu1 mesos-py --version")
 
-The users ops, ann, bob and cleo exist everywhere, can SSH from the laptop to the servers, and have
+The users ops, ann, bob and cleo exist everywhere, can SSH from any machine to the servers, and have
 the archive in their homes on the laptop. ops may use sudo, and the others are in the group lab.
 
 To try a lab by hand, run this as root. DIRECTORY/on MACHINE USER [SCRIPT] then enters a machine:
@@ -33,14 +33,14 @@ _FILES = {
         f"{kind} required pam_unix.so nodelay\n" for kind in ("auth", "account", "session")
     ),
     "etc/sudoers": "Defaults secure_path=/usr/local/bin:/usr/sbin:/usr/bin, umask=077\n"
-    "ops ALL=(ALL) NOPASSWD: ALL\n",
+    "%sudo ALL=(ALL) NOPASSWD: ALL\n",
     "etc/ssh/sshd_config": "UsePAM yes\nSubsystem sftp internal-sftp\n",
     "etc/ssh/ssh_config": "StrictHostKeyChecking accept-new\nLogLevel ERROR\n",
     "etc/systemd/system/ssh.service": "[Service]\nType=notify\nExecStart=/usr/sbin/sshd -D\n"
     "RuntimeDirectory=sshd\n[Install]\nWantedBy=multi-user.target\n",
 }
 _ACCOUNTS = """
-groupadd lab; useradd --system sshd; useradd -m -s /bin/bash ops
+groupadd lab; groupadd sudo; useradd --system sshd; useradd -m -s /bin/bash -G sudo ops
 for user in ann bob cleo; do useradd -m -s /bin/bash -G lab $user; done
 pwconv; chpasswd -c SHA512
 """
@@ -84,8 +84,10 @@ class Lab(Machines):
                 key = self.sh(
                     user, "ssh-keygen -qt ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/*.pub"
                 )
+                private = (self["laptop"].root / f"home/{user}/.ssh/id_ed25519").read_text()
                 for name in self._servers:
-                    self.sh(user, "mkdir -p .ssh; cat >.ssh/authorized_keys", on=name, input=key)
+                    script = f"umask 077; mkdir -p .ssh; echo {key} >.ssh/authorized_keys"
+                    self.sh(user, f"{script}; cat >.ssh/id_ed25519", on=name, input=private)
             for name in self._servers:
                 self[name].sh("ssh-keygen -qt ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key")
                 self[name].sh("systemctl enable --now ssh")
@@ -117,10 +119,11 @@ class Lab(Machines):
         """Run a script that must succeed, and return its output."""
         return self.attempt(user, script, check=True, **options).stdout.strip()
 
-    def follow(self, page, heading, user="ops"):
-        """Run the commands in a section of the manual on the laptop, and return their outputs.
+    def follow(self, page, heading, user="ops", *, on="laptop", master="gpu1"):
+        """Run the commands in a section of the manual, and return their outputs.
 
-        A command that ends in `# on HOST` runs as root on that host.
+        A command that starts with `sudo` runs on `master`, and one that ends in `# on HOST` runs as
+        root on that host.
         """
         text = (ROOT / "docs/operations" / page).read_text()
         section = re.split(r"\n##+ ", text.split(f"## {heading}\n")[1])[0]
@@ -134,7 +137,8 @@ class Lab(Machines):
             elif command.startswith("export "):
                 self._exports[user] += f"{command}\n"
             else:
-                outputs.append(self.sh(user, command))
+                where = master if command.startswith("sudo ") else on
+                outputs.append(self.sh(user, command, on=where))
         return outputs
 
 

@@ -102,7 +102,7 @@ def install(day):
     report = day.sh("ops", "mesos-py-*/bin/mesos-py setup hosts gpu1 gpu2 gpu3 --admit lab")
     assert (report.count("2 x NVIDIA A100"), "skipped: 0" in report) == (3, True)
     lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
-    lab.follow("install.md", "Act as the administrator")
+    lab.follow("administrators.md", "Work from a laptop")
     lab.follow("../guides/queue.md", "Set limits for a team")
     for host in SERVERS:
         day.sh("ops", f"ssh {host} sudo mesos-py slurm install /usr/local/bin")

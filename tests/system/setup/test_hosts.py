@@ -41,6 +41,13 @@ def agents(lab):
     return {each["hostname"]: each for each in json.loads(lab.sh("ops", "mesos-py agents --json"))}
 
 
+def add_tenant(lab):
+    """Issue an identity on the laptop, which must not keep the keys that it borrows for that."""
+    issue = "mesos-py security issue ~/mesos-py-cluster user ann --run-as ann --role lab/ann"
+    lab.sh("ops", f"{issue} --apply; test ! -e mesos-py-cluster/ca")
+    assert "(ann)" in lab.sh("ops", f"{ANN} run id")
+
+
 def steps(output):
     return re.findall(r"^\[.*?\] (.*)", output, re.M)
 
@@ -90,11 +97,11 @@ def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tm
         assert lab["gpu1"].attempt("python3 -V").returncode
         lab.require_sudo_password("gpu2")
         add_gpus(lab, "gpu2", 2, "NVIDIA A100")
-        _, output = lab.follow("install.md", "Install")
+        _, output = lab.follow("install.md", "Install from a laptop")
         assert "gpu1: master and agent, no GPUs\ngpu2: agent, 2 x NVIDIA A100\n" in output
         assert PASSWORD not in output + lab["gpu2"].sh("journalctl")
-        lab.follow("install.md", "Act as the administrator")
-        assert "(ann)" in lab.follow("install.md", "Add a tenant")[-1]
+        lab.follow("administrators.md", "Work from a laptop")
+        add_tenant(lab)
         task = "'echo $CUDA_VISIBLE_DEVICES; getent ahostsv4 $(hostname)'"
         assert lab.sh("ops", f"{ANN} run --gpus 2 {task}").split()[:2] == ["0,1", "192.0.2.3"]
         assert lab.sh("bob", "ssh gpu2 mesos-py --version").startswith("mesos-py ")
@@ -111,13 +118,14 @@ def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tm
         fault = break_agent(lab, "gpu3")
         assert "gpu3 failed" in refusal(lab, f"{SETUP} gpu1 gpu3")
         fault.unlink()
-        lab.follow("install.md", "Add a host")
+        lab.sh("ops", f"{SETUP} gpu3")
         lab.follow("install.md", "Change a setting")
         assert agents(lab)["gpu3"]["attributes"] == {"rack": "a"}
         assert lab["gpu1"].sh(DAEMON_PIDS) == daemons
 
         assert "is a master" in refusal(lab, f"{SETUP} --forget gpu1")
-        lab.follow("install.md", "Remove a host")
+        lab.sh("ops", "mesos-py drain gpu3 --wait; ssh gpu3 sudo mesos-py setup agent --undo")
+        lab.sh("ops", f"{SETUP} --forget gpu3")
         assert "127.0.1.1 gpu3\n" in lab["gpu3"].sh("cat /etc/hosts")
         assert "gpu3" not in lab.sh("ops", f"{SETUP} --dry-run")
 
@@ -126,8 +134,9 @@ def test_guide_installs_extends_and_shrinks_a_cluster_on_hosts_without_python(tm
 def test_upgrade_and_rollback_keep_tasks_and_stop_at_a_failure_or_a_loss(tmp_path, archive):
     hosts = ("gpu1", "gpu2")
     with Lab(tmp_path, archive, *hosts) as lab:
-        for heading in ("Install", "Act as the administrator", "Add a tenant"):
-            lab.follow("install.md", heading)
+        lab.follow("install.md", "Install from a laptop")
+        lab.follow("administrators.md", "Work from a laptop")
+        add_tenant(lab)
         tasks, old = start_tasks(lab, *hosts), interpreter(lab, "gpu1", "agent")
         offer_next_release(lab, archive, tmp_path)
         upgrade = f"{SETUP} --archive new/*.tar.gz"
@@ -188,19 +197,26 @@ def test_three_masters_are_upgraded_with_the_leader_last(tmp_path, archive, grow
         lab.sh("ops", "tar xf *.tar.gz")
         lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
         if grows:
-            lab.follow("install.md", "Install")
+            lab.follow("install.md", "Install from a laptop")
             lab.write("gpu1", "etc/limits.json", "{}")
             lab.sh("ops", f"{SETUP} gpu1 --set master.rate-limits=/etc/limits.json")
             assert "lacks /etc/limits.json" in refusal(lab, f"{SETUP} --masters gpu1,gpu2,gpu3")
             for each in hosts:
                 lab.write(each, "etc/limits.json", "{}")
-            lab.sh("ops", "cp -a mesos-py-cluster copy; mesos-py setup cluster copy gpu1 gpu2 gpu3")
+            lab.sh("ops", "mkdir copy; ssh gpu1 sudo tar cC /etc/mesos-py/cluster . | tar xC copy")
+            lab.sh("ops", "mesos-py setup cluster copy gpu1 gpu2 gpu3")
             assert "also name gpu1" in refusal(lab, f"{SETUP} gpu2 gpu3 --security-dir copy")
         assert "need --zookeeper" in refusal(lab, f"{SETUP} --masters gpu1,gpu2,gpu3")
         for each in hosts:
             unpack_zookeeper(lab[each].root / "opt/zookeeper")
-        for heading in ("Three masters", "Act as the administrator", "Add a tenant"):
-            lab.follow("install.md", heading)
+        lab.follow("install.md", "Three masters")
+        lab.follow("administrators.md", "Work from a laptop")
+        add_tenant(lab)
+        # Every master has the keys, and catches up with what another one has changed.
+        lab.sh("ops", "sudo mesos-py security issue user guest --run-as ann", on="gpu2")
+        assert "another master" in lab.sh("ops", "sudo mesos-py security revoke guest", on="gpu3")
+        guest = lab["gpu2"].attempt("mesos-py --identity /etc/mesos-py/cluster/guest agents")
+        assert "was revoked" in guest.stderr
         if grows:
             assert "limits.json" in lab["gpu3"].sh("cat /etc/mesos-py/master.conf")
             assert "Logged in" in lab.sh("bob", "mesos-py login gpu3")
@@ -223,7 +239,7 @@ def test_cluster_from_pip_and_tokens_is_taken_over_with_its_tasks(tmp_path, arch
         lab.sh("ops", f"ssh a1 sudo {pip} setup agent --join - <prod/agents.token")
         lab.sh("ops", f"{pip} security issue prod user ann --run-as ann --apply")
         tasks = start_tasks(lab, "a1", client=f"{pip} --identity prod/ann")
-        assert "belongs to another cluster" in refusal(lab, f"{SETUP} m1 a1")
+        assert "whose keys are on no master" in refusal(lab, f"{SETUP} m1 a1")
         _, output = lab.follow("upgrade.md", "Move from pip to the archive")
         assert steps(output) == ["m1: upgrade the master", "a1: upgrade the agent"]
         assert interpreter(lab, "a1", "agent").startswith(release.RELEASES)
@@ -259,7 +275,7 @@ def test_aliases_other_users_unresolved_names_and_a_reinstalled_host_work(tmp_pa
         assert "incorrect password" in refusal(lab, f"{SETUP} first", input="a\nb\nc\n")
         assert "named twice" in refusal(lab, f"{SETUP} first gpu1")
         lab.sh("ops", f"{SETUP} first root@gpu2", input=f"typo\n{PASSWORD}\n")
-        lab.follow("install.md", "Act as the administrator")
+        lab.follow("administrators.md", "Work from a laptop")
         assert {k: len(v["devices"]) for k, v in agents(lab).items()} == {"gpu1": 0, "192.0.2.3": 1}
         lab["gpu2"].power_off()
         for name in ("etc/mesos-py", "var/lib/mesos-py", "opt/mesos-py-releases"):

@@ -19,7 +19,7 @@ def refusal(lab, user, command, **options):
 
 def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp_path, archive):
     with Lab(tmp_path, archive, "gpu1", "gpu2") as lab:
-        outputs = lab.follow("install.md", "Install")
+        outputs = lab.follow("install.md", "Install from a laptop")
         lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
         outputs += lab.follow("install.md", "Run a job", "ann")
         assert (len(outputs), outputs[3], json.loads(outputs[4])["principal"]) == (5, "ann", "@ann")
@@ -34,6 +34,7 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
         assert "not authorized" in refusal(lab, "ann", "mesos-py run --user root id")
         assert "not a login host" in refusal(lab, "bob", "mesos-py login gpu2")
         assert "none of the admitted groups" in refusal(lab, "ops", "ssh gpu1 mesos-py queue")
+        # Root's rights on the master do not travel to a laptop.
         assert "root cannot" in refusal(lab, "ops", "ssh gpu1 sudo mesos-py login")
         assert "not a Unix group" in refusal(lab, "ops", "mesos-py setup hosts --admit labb")
 
@@ -74,7 +75,7 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
 @pytest.mark.extended
 def test_attached_work_and_the_console_outlast_their_certificates(tmp_path, archive):
     with Lab(tmp_path, archive, "gpu1", "gpu2") as lab:
-        lab.follow("install.md", "Install")
+        lab.follow("install.md", "Install from a laptop")
         lab["laptop"].sh("ln -s /home/ops/mesos-py-*/bin/mesos-py /usr/local/bin")
         lab.sh("ops", "mesos-py security admit mesos-py-cluster --valid-for 30s --apply")
         lab.sh("ann", "mesos-py login gpu1")

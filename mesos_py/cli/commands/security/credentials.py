@@ -67,6 +67,10 @@ def revoke(directory: Path, name: str, only: str | None, force: bool = False) ->
         return
     if force:
         raise InvalidValue("--force", name, "applies only to agents/HOST and @ACCOUNT")
+    _revoke_issued(authority, name, only)
+
+
+def _revoke_issued(authority: Authority, name: str, only: str | None) -> None:
     is_recorded = any(each.principal == name for each in authority.issued())
     is_managed = bool(authority.ca.state().master_ids)
     if is_managed and not is_recorded and not rights.is_named(authority.acls(), name):

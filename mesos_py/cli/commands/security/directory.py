@@ -41,11 +41,11 @@ class DirectoryCommand(click.Command):
         first = given.get("directory")
         # A path cannot be a principal or a group, so a mistyped one is still reported as DIR.
         names_directory = isinstance(first, str) and (
-            first.startswith(("/", ".", "~")) or os.path.isdir(f"{first}/policy")
+            first.startswith(("/", ".", "~")) or os.access(f"{first}/policy", os.F_OK)
         )
-        if not (names_directory or given.get("help") or ctx.resilient_parsing):
-            if (default := _default_directory()) is not None:
-                ctx.meta[IS_DEFAULT], args = True, [str(default), *args]
+        needs_default = not (names_directory or given.get("help") is True or ctx.resilient_parsing)
+        if needs_default and (default := _default_directory()) is not None:
+            ctx.meta[IS_DEFAULT], args = True, [str(default), *args]
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -64,8 +64,8 @@ def _default_directory() -> Path | None:
         return directory
     if directory == places.ON_MASTER:
         raise Refused(
-            "this master does not have the cluster's keys; run `mesos-py setup hosts` on the machine "
-            'that has them, or see "Replace the keys" in docs/operations/administrators.md'
+            "this master does not have the cluster's keys; run `mesos-py setup hosts` on the "
+            'machine that has them, or see "Replace the keys" in docs/operations/administrators.md'
         )
     if places.ON_MASTER.exists():
         raise Refused("only root can use the cluster's keys; repeat the command with sudo")

@@ -89,8 +89,8 @@ class Admin:
         """Raise Refused if the cluster has other agents, which a move would cut off."""
         if others := " ".join(self.absent_agents(names)):
             raise Refused(
-                f"the agents {others} must learn of the move too, so nothing was changed; also name "
-                "them, or remove those that no longer exist with `mesos-py gone`"
+                f"the agents {others} must learn of the move too, so nothing was changed; also "
+                "name them, or remove those that no longer exist with `mesos-py gone`"
             )
 
     def require_supported_agents(self) -> None:

@@ -71,7 +71,7 @@ class Facts:
         if self["machine"] != wanted.machine:
             yield f"its processor is {self['machine']}, but the archive is for {wanted.machine}"
         glibc = tuple(map(int, re.findall(r"\d+", self["libc"])))
-        if glibc < release.MIN_GLIBC and not wanted.build.startswith(release.FROM_PIP):
+        if glibc < release.MIN_GLIBC and not wanted.is_from_pip:
             needed = ".".join(map(str, release.MIN_GLIBC))
             yield f"it has {self['libc'] or 'no glibc'}, but the archive needs glibc {needed}"
         if not self["systemd"]:

@@ -41,6 +41,10 @@ class Release:
         return f"{self.version}-{self.build}"
 
     @property
+    def is_from_pip(self) -> bool:
+        return self.build.startswith(FROM_PIP)
+
+    @property
     def directory(self) -> str:
         return f"{RELEASES}/{self.name}"
 
@@ -51,10 +55,13 @@ class Release:
 
     @property
     def order(self) -> tuple[int, ...]:
-        """A key that sorts by version, with pre-releases first, and then by build time."""
+        """A key that sorts by version, with pre-releases first, and then by build time.
+
+        Within a version, an archive is newer than any copy from pip, whose time is only the copy's.
+        """
         found = _NAME.fullmatch(self.name)
         assert found is not None
-        return (*map(int, found.groups()[:3]), not found[4], self.built_s)
+        return (*map(int, found.groups()[:3]), not found[4], not self.is_from_pip, self.built_s)
 
     def encode(self) -> str:
         return json.dumps({FORMAT_KEY: FORMAT, **asdict(self)}) + "\n"

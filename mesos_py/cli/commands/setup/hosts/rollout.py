@@ -187,7 +187,7 @@ class Rollout:
                 target.ssh.run_as_root("sh", "-ec", _UNPACK, self._release.directory, data=data)
             except Unavailable as error:
                 report(target.name, error.message)
-                if self._release.build.startswith(release.FROM_PIP) and "python3" in error.message:
+                if self._release.is_from_pip and "python3" in error.message:
                     report(target.name, "it lacks this Python; install that, or use the archive")
                 return False
             click.echo(f"{target.name}: copied")
