@@ -15,7 +15,10 @@ def test_quick_start_prints_the_documented_output(tmp_path):
 
 def test_quick_start_installs_the_same_environment_as_the_readme():
     (install,) = blocks("sh", "docs/quickstart.md")
-    assert blocks("sh", "README.md")[0] == install
+    *shared, activate = install.splitlines()
+    assert blocks("sh", "README.md")[0].splitlines()[:2] == shared
+    assert blocks("sh", "docs/operations/install.md")[0].splitlines() == shared
+    assert activate == ". ~/.venvs/mesos-py/bin/activate"
 
 
 def test_lab_tutorial_prints_the_documented_output(project_directory):

@@ -55,7 +55,7 @@ def start_on_one_server(lab):
     lab.sh("ops", next(e for e in report.splitlines() if "roles set" in e), on="gpu1")
     daemons = lab["gpu1"].sh(DAEMON_PIDS)
     report = lab.sh("ops", f"sudo /{VENV}/bin/mesos-py setup here", on="gpu1")
-    assert "Time limit of the role lab: at most 14d." in report
+    assert "Time limit of the role lab: at most 2w." in report
     assert lab["gpu1"].sh(DAEMON_PIDS) == daemons
     assert "not authorized" in refusal(lab, "ann", "mesos-py drain gpu1", on="gpu1")
     assert "with sudo" in refusal(lab, "ann", "mesos-py security admit x", on="gpu1")
@@ -111,7 +111,7 @@ def test_lab_grows_changes_hands_and_retires_its_first_server_while_a_job_runs(t
         lab["gpu1"].sh("systemctl stop ssh")
         start_on_one_server(lab)
         lab.follow("install.md", "Add servers")
-        run = f"mesos-py run --detach --name train --constraint hostname==gpu2 '{TRAIN}'"
+        run = f"mesos-py run --detach --name train --host gpu2 '{TRAIN}'"
         lab.sh("ann", run, on="gpu1")
         until(lambda: "start" in lab.attempt("ann", "mesos-py logs train", on="gpu1").stdout)
 
@@ -133,7 +133,7 @@ def test_lab_grows_changes_hands_and_retires_its_first_server_while_a_job_runs(t
 def test_new_keys_recover_a_cluster_from_lost_keys_and_from_a_lost_master(tmp_path, archive):
     with Lab(tmp_path, archive, *SERVERS) as lab:
         lab.sh("ops", "tar xf *.tar.gz; */bin/mesos-py setup hosts gpu1 gpu2 gpu3 --admit lab")
-        run = f"mesos-py run --detach --name train --constraint hostname==gpu2 '{TRAIN}'"
+        run = f"mesos-py run --detach --name train --host gpu2 '{TRAIN}'"
         lab.sh("ann", run, on="gpu1")
         until(lambda: "start" in lab.attempt("ann", "mesos-py logs train", on="gpu1").stdout)
 

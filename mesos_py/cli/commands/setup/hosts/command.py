@@ -46,7 +46,7 @@ _set_option: Final = click.option(
 @wait_option
 @dry_run_option
 @click.pass_context
-def here(context: click.Context, **options: Any) -> None:
+def here(context: click.Context, /, **options: Any) -> None:
     """Install a master and an agent on this server, with its GPUs, and verify the cluster.
 
     \b

@@ -13,7 +13,6 @@ import subprocess
 import sys
 import sysconfig
 import time
-import venv
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -73,9 +72,9 @@ def write_manifest(root: Path, kind: str = "") -> release.Release:
 
 def _add_interpreter(prefix: Path) -> None:
     """Use the system's Python, or copy a private one, such as those of uv and conda."""
-    base = Path(sys.base_prefix).resolve()
+    base, python = Path(sys.base_prefix).resolve(), Path(sys.executable).resolve()
     try:
-        Host().require_public("Python", Path(sys.executable).resolve())
+        Host().require_public("Python", python)
     except InvalidValue as error:
         shutil.copytree(base, prefix, symlinks=True, ignore=shutil.ignore_patterns("pkgs", "envs"))
         command = [str(prefix / "bin/python3"), "-Ic", _LOADED]
@@ -84,10 +83,10 @@ def _add_interpreter(prefix: Path) -> None:
             reason = f"{error.reason}; a copy of this Python does not work on its own"
             raise InvalidValue("Python", str(base), reason) from None
         return
-    builder = venv.EnvBuilder(symlinks=True, system_site_packages=sys.prefix == sys.base_prefix)
-    context = builder.ensure_directories(prefix)
-    builder.create_configuration(context)
-    builder.setup_python(context)
-    # This line has the temporary path, which would give every copy another name.
-    lines = (config := prefix / "pyvenv.cfg").read_text().splitlines(keepends=True)
-    config.write_text("".join(each for each in lines if not each.startswith("command")))
+    # The `venv` module would record the temporary path, and so give every copy another name.
+    (prefix / "bin").mkdir(parents=True)
+    for name in ("python", "python3"):
+        (prefix / "bin" / name).symlink_to(python)
+    has_packages = str(sys.prefix == sys.base_prefix).lower()
+    settings = f"home = {python.parent}\ninclude-system-site-packages = {has_packages}\n"
+    (prefix / "pyvenv.cfg").write_text(settings)

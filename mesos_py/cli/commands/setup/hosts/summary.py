@@ -9,7 +9,7 @@ from typing import Any, Final
 from mesos_py.config.types import duration_text
 from mesos_py.security.logins.admission import EVERYONE, USER, Admission
 
-_LIMITS: Final = "--max-time-limit 14d --max-gpu-idle 2h"
+_LIMITS: Final = "--max-time-limit 2w --max-gpu-idle 2h"
 
 
 def describe(admission: Admission, roles: Sequence[Mapping[str, Any]], master: str) -> str:
