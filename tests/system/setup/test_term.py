@@ -79,13 +79,9 @@ def take_over(lab, archive):
 
     # The upgrade also finds the GPUs of a server that has got its driver since.
     add_gpus(lab, "gpu3")
-    (new := lab["gpu1"].root / "home/bob/new").mkdir()
-    shutil.copy(archive, new)
-    upgrade = "chown bob ~bob/new; su bob -c 'cd; tar xf new/*.tar.gz -C new'"
-    lab["gpu1"].sh(upgrade)
-    assert "gpu3: upgrade the agent" in lab.sh(
-        "bob", "sudo new/*/bin/mesos-py setup hosts", on="gpu1"
-    )
+    shutil.copy(archive, lab["gpu1"].root / "home/bob")
+    upgrade = "tar xf mesos-py-*.tar.gz; sudo mesos-py-*/bin/mesos-py setup hosts"
+    assert "gpu3: upgrade the agent" in lab.sh("bob", upgrade, on="gpu1")
     assert gpus_by_agent(lab, "gpu1") == {"gpu1": 2, "gpu2": 0, "gpu3": 2}
 
 
