@@ -105,9 +105,9 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
     for warning in spelling_warnings("--resources", [*absent, *map(plain_name, given.names())]):
         warn(warning)
     devices = flags.devices
-    if given.plain.scalar("gpus") and "gpus" not in parse_kinds(devices):
+    if given.plain.scalar("gpus") and "gpus" not in parse_kinds(devices or ()):
         # Unless each task is given its own GPUs, they all use GPU 0.
-        devices = (*devices, "gpus")
+        devices = (*(devices or ()), "gpus")
     port = mesos_compat.grpc_port(flags, warn)
     return replace(
         flags,

@@ -1,1 +1,1 @@
-"""The part of a login host's agent that vouches for Unix accounts."""
+"""The host's Unix accounts: vouching for them on a login host, and checking them for `doctor`."""

@@ -7,11 +7,11 @@ import grp
 import os
 import pwd
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from mesos_py.errors import Forbidden
+from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.security.logins.admission import Admission
 from mesos_py.security.logins.names import checked_account
 from mesos_py.security.logins.vouching import Report
@@ -47,6 +47,24 @@ def report_changes(host: str, accounts: Iterable[Account], admission: Admission)
         if is_certain and (groups != list(each.groups) or (groups and each.host != host)):
             reports.append(Report(each.name, groups))
     return reports
+
+
+def members_of(groups: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
+    """Return the groups of each member that could log in, and the groups that do not exist.
+
+    A directory service may list only some of a group's members, or none.
+    """
+    ids, expired = _group_ids(groups), _expired()
+    names = [name for group in ids for name in grp.getgrnam(group).gr_mem]
+    if ids:
+        # A group does not list the accounts whose primary group it is.
+        names += (each.pw_name for each in pwd.getpwall() if each.pw_gid in ids.values())
+    members = {}
+    for name in dict.fromkeys(names):
+        with contextlib.suppress(KeyError, Forbidden, InvalidValue):
+            entry = pwd.getpwnam(name)
+            members[checked_account("account", entry.pw_name)] = _groups_of(entry, ids, expired)
+    return members, [each for each in groups if each not in ids]
 
 
 def _group_ids(names: Iterable[str]) -> dict[str, int]:

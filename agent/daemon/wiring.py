@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import grpc.aio
 
 from agent import security
+from agent.accounts.search import AccountSearch
 from agent.api.connectivity import ConnectivityService
 from agent.api.executor_service import ExecutorServer, ExecutorService
 from agent.api.executor_streams import ExecutorStreams
@@ -20,6 +21,7 @@ from agent.api.files import FileService
 from agent.api.history import HistoryService
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
+from agent.api.inspection import InspectionService
 from agent.api.master_link import MasterLink
 from agent.api.metrics import StartupInfo, serve_operator_api, usage_reader
 from agent.api.shell import Shell
@@ -45,6 +47,7 @@ from agent.daemon.foundation import Foundation
 from agent.daemon.registration import Registration
 from agent.daemon.shared_disk import start_sandboxes
 from agent.daemon.shutdown import Shutdown
+from agent.devices.census import Census
 from agent.fetcher.fetcher import Fetcher
 from agent.fetcher.outputs import from_cluster
 from agent.fetcher.uploads import from_leader
@@ -65,7 +68,7 @@ from mesos_py.base.address import Address
 from mesos_py.base.clock import Now, SystemClock
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
 from mesos_py.config import mesos_compat
-from mesos_py.v1 import agent_pb2_grpc, connectivity_pb2_grpc
+from mesos_py.v1 import agent_pb2_grpc, connectivity_pb2_grpc, inspection_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:
@@ -390,6 +393,16 @@ def _add_task_services(
     agent_pb2_grpc.add_AgentHistoryServicer_to_server(history, server)
     connectivity = ConnectivityService(core.state, base.logins, lambda: _master_ports(base))
     connectivity_pb2_grpc.add_AgentConnectivityServicer_to_server(connectivity, server)
+    _add_inspection_service(server, base, core)
+
+
+def _add_inspection_service(server: grpc.aio.Server, base: Foundation, core: AgentCore) -> None:
+    flags = base.flags
+    census, accounts = Census(flags, flags.resources), AccountSearch(switch=flags.switch_user)
+    service = InspectionService(
+        core.state, base.logins, census, accounts.find, flags.advertise_ip or ""
+    )
+    inspection_pb2_grpc.add_AgentInspectionServicer_to_server(service, server)
 
 
 def _master_ports(base: Foundation) -> list[Address]:

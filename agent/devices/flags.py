@@ -29,13 +29,13 @@ def _check_exclusions(items: Sequence[str]) -> None:
 class DeviceFlags:
     """Device flags, inherited by `AgentFlags`."""
 
-    devices: tuple[str, ...] = flag(
-        (),
+    devices: tuple[str, ...] | None = flag(
+        None,
         kind=flags.text_list,
         group="Resources",
         help="Comma-separated resources to assign as devices, each with its CDI kind, as "
         "gpus=nvidia.com/gpu. Without a kind, the units in --resources are numbered from 0, which "
-        "is the default for gpus",
+        "is the default for gpus. An empty list tells `doctor` that GPUs are left out on purpose",
     )
     exclude_gpus: tuple[str, ...] = flag(
         (),

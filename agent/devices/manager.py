@@ -52,7 +52,7 @@ class DeviceManager:
 
         `enforced` is whether cgroups restrict device access for tasks that run without an image.
         """
-        self.settings = DeviceSettings(parse_kinds(flags.devices), enforced)
+        self.settings = DeviceSettings(parse_kinds(flags.devices or ()), enforced)
         self._cdi = {name: kind for name, kind in self.settings.kinds.items() if kind}
         self._directories = flags.cdi_spec_dirs if self._cdi else ()
         self._discovery = Discovery(self._cdi, self._directories)

@@ -77,6 +77,17 @@ class Users:
         known = self.known(name)
         if known is not None:
             return known
+        user, entry = self.credentials_of(name)
+        user = _named(user, entry)
+        _, before = self._cache.get(name, (0.0, None))
+        if not user.home and user != before:
+            log.warning("no home directory; HOME is the sandbox", user=name, home=entry.pw_dir)
+        self._prepare(user.uid)
+        self._cache[name] = (time.monotonic() + _CACHE_TTL_S, user)
+        return user
+
+    def credentials_of(self, name: str) -> tuple[User, pwd.struct_passwd]:
+        """Apply the tests of `find`, without its cache and its side effects. Raises Refused."""
         try:
             entry = pwd.getpwnam(name)
         except KeyError:
@@ -94,13 +105,7 @@ class Users:
                 f"cannot run as user {name!r}: this agent is not root (uid {self._agent_user.uid})",
                 user=name,
             )
-        user = _named(user, entry)
-        _, before = self._cache.get(name, (0.0, None))
-        if not user.home and user != before:
-            log.warning("no home directory; HOME is the sandbox", user=name, home=entry.pw_dir)
-        self._prepare(user.uid)
-        self._cache[name] = (time.monotonic() + _CACHE_TTL_S, user)
-        return user
+        return user, entry
 
 
 def _named(user: User, entry: pwd.struct_passwd) -> User:

@@ -24,6 +24,7 @@ from master.jobs.host import JobHost, realm_for
 from master.relay.service import RelayService
 from master.uploads.service import UploadService
 from mesos_py.base.address import Address, MasterAddress
+from mesos_py.base.full_disk import MASTER_IS_FULL
 from mesos_py.errors import Conflict, MesosPyError, NotLeader, Unavailable
 from mesos_py.host.open_files import raise_open_file_limit
 from mesos_py.model import job_credentials
@@ -96,7 +97,7 @@ class LeaderState:
     def refusal(self) -> NotLeader | Unavailable:
         """Return the error for a user's call while this master does not lead."""
         if self.registry_error and self.is_disk_full:
-            return Unavailable("the master's disk is full; it serves again once there is space")
+            return Unavailable(f"{MASTER_IS_FULL}; it serves again once there is space")
         return self.not_leader()
 
     def job_login(self, token: str) -> Login:

@@ -8,6 +8,8 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+# How a master that cannot lead for lack of space begins its refusals. `doctor` looks for this text.
+MASTER_IS_FULL: Final = "the master's disk is full"
 # With less free space, an I/O error is attributed to a full disk.
 _MIN_FREE_BYTES: Final = 1 << 20
 

@@ -12,6 +12,7 @@ _NETWORK_TYPES: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "gpfs", "beegfs", "afs", "9p"}
     | {"fuse.glusterfs", "fuse.sshfs", "fuse.ceph-fuse"}
 )
+_LOCAL_AUTOMOUNTS: Final = ("/proc/", "/boot", "/efi")
 
 
 def network_file_system(path: Path) -> str | None:
@@ -24,6 +25,20 @@ def network_file_system(path: Path) -> str | None:
     real = Path(os.path.realpath(path))
     found = next((types[each] for each in map(str, (real, *real.parents)) if each in types), None)
     return found if found in _NETWORK_TYPES else None
+
+
+def first_network_mount() -> str:
+    """Return a place where this host mounts a network file system, or "" if there is none."""
+    try:
+        mounts = psutil.disk_partitions(all=True)
+    except OSError:
+        return ""
+    for each in mounts:
+        # The automounter shows a share's type only while the share is in use.
+        is_automatic = each.fstype == "autofs" and not each.mountpoint.startswith(_LOCAL_AUTOMOUNTS)
+        if is_automatic or each.fstype in _NETWORK_TYPES:
+            return each.mountpoint
+    return ""
 
 
 def work_dir_warnings(work_dir: Path | None) -> list[str]:

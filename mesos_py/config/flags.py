@@ -159,7 +159,8 @@ def flag(
     """Declare a dataclass field as a flag.
 
     Args:
-        default: Default value, or REQUIRED. With None, an empty string also means "not set".
+        default: Default value, or REQUIRED. With None, an empty string also means "not set",
+            except for a list, where it is the empty list.
         kind: Value type.
         help: Help text.
         name: Flag name. By default, the field `offer_timeout_s` of kind `duration_s` becomes
@@ -490,7 +491,7 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
 
 
 def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
-    if given == "" and each.default is None and not each.required:
+    if given == "" and each.default is None and not each.required and each.kind is not text_list:
         return None
     try:
         value = each.kind.read(given)

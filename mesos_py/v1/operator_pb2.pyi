@@ -15,6 +15,7 @@ from mesos_py.v1 import agent_operator_pb2 as _agent_operator_pb2
 from mesos_py.v1 import calendar_pb2 as _calendar_pb2
 from mesos_py.v1 import connectivity_pb2 as _connectivity_pb2
 from mesos_py.v1 import history_pb2 as _history_pb2
+from mesos_py.v1 import inspection_pb2 as _inspection_pb2
 from mesos_py.v1 import maintenance_pb2 as _maintenance_pb2
 from mesos_py.v1 import plan_pb2 as _plan_pb2
 from mesos_py.v1 import queue_pb2 as _queue_pb2
@@ -105,6 +106,7 @@ class Call(_message.Message):
         DEACTIVATE_DEVICE: Call._Type.ValueType  # 1020
         REACTIVATE_DEVICE: Call._Type.ValueType  # 1021
         CHECK_CONNECTIVITY: Call._Type.ValueType  # 1022
+        INSPECT_HOSTS: Call._Type.ValueType  # 1026
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -169,6 +171,7 @@ class Call(_message.Message):
     DEACTIVATE_DEVICE: Call.Type.ValueType  # 1020
     REACTIVATE_DEVICE: Call.Type.ValueType  # 1021
     CHECK_CONNECTIVITY: Call.Type.ValueType  # 1022
+    INSPECT_HOSTS: Call.Type.ValueType  # 1026
 
     @_typing.final
     class UpdateRoles(_message.Message):
@@ -1046,6 +1049,7 @@ class Response(_message.Message):
         ACCEPT_REGISTRY: Response._Type.ValueType  # 1016
         GET_QUEUE: Response._Type.ValueType  # 1018
         CHECK_CONNECTIVITY: Response._Type.ValueType  # 1022
+        INSPECT_HOSTS: Response._Type.ValueType  # 1026
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Response.Type.ValueType  # 0
@@ -1082,6 +1086,7 @@ class Response(_message.Message):
     ACCEPT_REGISTRY: Response.Type.ValueType  # 1016
     GET_QUEUE: Response.Type.ValueType  # 1018
     CHECK_CONNECTIVITY: Response.Type.ValueType  # 1022
+    INSPECT_HOSTS: Response.Type.ValueType  # 1026
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -2039,6 +2044,7 @@ class Response(_message.Message):
     ACCEPT_REGISTRY_FIELD_NUMBER: _builtins.int
     GET_QUEUE_FIELD_NUMBER: _builtins.int
     CHECK_CONNECTIVITY_FIELD_NUMBER: _builtins.int
+    INSPECT_HOSTS_FIELD_NUMBER: _builtins.int
     MASTER_LIST_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
@@ -2106,6 +2112,8 @@ class Response(_message.Message):
     @_builtins.property
     def check_connectivity(self) -> _connectivity_pb2.Report: ...
     @_builtins.property
+    def inspect_hosts(self) -> _inspection_pb2.Report: ...
+    @_builtins.property
     def master_list(self) -> _types_pb2.SignedMasterList:
         """As in MasterInfo. The leader adds it to every gRPC response."""
 
@@ -2145,11 +2153,12 @@ class Response(_message.Message):
         accept_registry: Global___Response.AcceptRegistry | None = ...,
         get_queue: _queue_pb2.Queue | None = ...,
         check_connectivity: _connectivity_pb2.Report | None = ...,
+        inspect_hosts: _inspection_pb2.Report | None = ...,
         master_list: _types_pb2.SignedMasterList | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_connectivity", b"check_connectivity", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "master_list", b"master_list"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_connectivity", b"check_connectivity", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "inspect_hosts", b"inspect_hosts", "master_list", b"master_list"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_connectivity", b"check_connectivity", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "master_list", b"master_list", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_connectivity", b"check_connectivity", "check_plan", b"check_plan", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "inspect_hosts", b"inspect_hosts", "master_list", b"master_list", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

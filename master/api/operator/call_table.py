@@ -345,6 +345,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.always(Action.GET_ENDPOINTS, METRICS),
         mutates=False,
     ),
+    op.Call.INSPECT_HOSTS: CallSpec(
+        lambda service, _, caller: service.queries.inspect_hosts(caller),
+        requires=permissions.always(Action.GET_ENDPOINTS, METRICS),
+        mutates=False,
+    ),
     op.Call.DRAIN_AGENT: CallSpec(
         lambda service, call, _: service.maintenance.drain(call),
         requires=permissions.draining,

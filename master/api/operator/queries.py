@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from master.api.operator import connectivity, lookups, past_usage
+from master.api.operator import connectivity, inspection, lookups, past_usage
 from master.api.operator.agent_client import UsageRelay
 from master.api.operator.explain import explain_framework, explain_role, explain_task, hide_others
 from master.api.operator.visibility import Visibility
@@ -60,6 +60,13 @@ class Queries:
     async def check_connectivity(self) -> op.Response:
         report = await connectivity.check(self._shell.core.cluster, self._usage.channels)
         return op.Response(type=op.Response.CHECK_CONNECTIVITY, check_connectivity=report)
+
+    async def inspect_hosts(self, caller: Caller) -> op.Response:
+        policy, principal = caller.policy.authorizer, caller.principal
+        # The accounts reveal the security policy, which only administrators may read.
+        visible = policy if principal is not None and policy.is_administrator(principal) else None
+        report = await inspection.inspect(self._shell.core.cluster, self._usage.channels, visible)
+        return op.Response(type=op.Response.INSPECT_HOSTS, inspect_hosts=report)
 
     async def explain(self, call: op.Call, caller: Caller) -> op.Response:
         c, now, view = self._shell.core.cluster, self._shell.now(), Visibility(caller)

@@ -42,6 +42,7 @@ def test_healthy_cluster_has_no_problem_or_skipped_check(cluster):
     assert code == 0, rows
     passed = checks(rows, "ok", "agent a")
     assert passed >= {"reachability", "health", "clock", "certificate", "version", "policy"}
+    assert passed >= {"accounts", "address", "devices"}
     assert "cgroups" in checks(rows, "warning", "agent a")
 
 
@@ -56,7 +57,11 @@ def test_secure_cluster_with_default_settings_lacks_limits_and_separate_roles(cl
 def test_tenant_is_told_which_checks_could_not_run(cluster):
     code, rows = doctor(cluster, principal="alice")
     assert code == 5
-    assert checks(rows, "skipped", "agent a") == {"cgroups", "disk", "descriptors", "tenants"}
+    assert checks(rows, "skipped", "agent a") == {
+        *("cgroups", "disk", "descriptors", "tenants", "address", "devices")
+    }
+    assert checks(rows, "skipped", "cluster") == {"accounts", "logins", "zookeeper"}
+    assert all("sudo mesos-py doctor" in row["fix"] for row in rows if row["status"] == "skipped")
     assert checks(rows, "ok", "agent a") >= {"reachability", "clock", "certificate", "policy"}
     assert "alice" not in (cluster.directory / "a.audit").read_text()
 

@@ -34,6 +34,7 @@ from mesos_py.v1.agent_operator_pb2 import Call
 from mesos_py.v1.connectivity_pb2 import Attempts, ListenRequest
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.v1.history_pb2 import AgentQuery
+from mesos_py.v1.inspection_pb2 import AccountQuery, InspectRequest
 from mesos_py.v1.transfer_pb2 import InputRequest
 from tests.kit.agent.secure import (
     container_of,
@@ -137,6 +138,8 @@ RPCS = {
     "AgentFiles/RemoveSandbox": (0, 401, 403, 403),
     "AgentHistory/ReadHistory": (0, 401, 403, 200),
     "AgentInput/WriteInput": (0, 401, 403, 200),
+    "AgentInspection/FindAccounts": (0, 401, 403, 403),
+    "AgentInspection/Inspect": (0, 401, 403, 403),
     "AgentOperatorService/Execute": (0, 401, 403, 200),
 }
 SOCKET_RPCS = {"ExecutorService/Subscribe"}
@@ -293,6 +296,8 @@ def test_every_agent_rpc_enforces_its_access_rule(world):
         "ReadHistory": AgentQuery(),
         "Listen": ListenRequest(),
         "TryConnections": Attempts(),
+        "Inspect": InspectRequest(),
+        "FindAccounts": AccountQuery(),
         "WriteInput": InputRequest(),
         "ReadLog": agent_pb2.ReadLogRequest(
             framework_id=framework_id, task_id=task_id, path="stdout"

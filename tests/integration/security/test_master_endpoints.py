@@ -138,6 +138,7 @@ def operator_calls(agent, spare, framework, task):
         "MARK_AGENT_GONE": (DENIED, spare),
         "SIGNAL_TASK": (UNKNOWN, {**framework, **task, "signal": "SIGCONT"}),
         "CHECK_CONNECTIVITY": (DENIED, None),
+        "INSPECT_HOSTS": (DENIED, None),
         "GET_QUEUE": (FILTERED, None),
         "EXTEND_TASKS": (UNKNOWN, {"tasks": [{**framework, **task, "limit_seconds": 7200}]}),
         "KILL_TASK": (UNKNOWN, {**framework, **task}),

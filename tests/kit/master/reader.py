@@ -221,6 +221,7 @@ class _Term:
         )
         self._operator.queue.list_jobs = self.jobs.queue
         self._operator.queries.check_connectivity = _no_connections
+        self._operator.queries.inspect_hosts = _no_inspection
         state = LeaderState()
         state.operator, state.jobs = self._operator, self.jobs
         state.own_http = Address("master", 5050)
@@ -281,6 +282,11 @@ class _NoChannels(AgentChannels):
 async def _no_connections():
     """Answer CHECK_CONNECTIVITY without looking up the names of simulated agents."""
     return op.Response(type=op.Response.CHECK_CONNECTIVITY, check_connectivity={})
+
+
+async def _no_inspection(caller):
+    """Answer INSPECT_HOSTS without calling simulated agents."""
+    return op.Response(type=op.Response.INSPECT_HOSTS, inspect_hosts={})
 
 
 class _IdleAgents(UsageRelay):

@@ -3,10 +3,12 @@ import pwd
 
 import pytest
 
-from agent.accounts import database
+from agent.accounts import database, search
+from agent.os_level.users import Users
 from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.security.logins.admission import Admission
 from mesos_py.security.logins.vouching import Report
+from mesos_py.v1.inspection_pb2 import AccountQuery
 from mesos_py.v1.security_pb2 import Account
 
 ADMISSION = Admission(("h1", "h2"), {"lab": "{user}", "vision": "vision"})
@@ -74,3 +76,40 @@ def test_outage_of_the_directory_server_removes_nobody(groups):
     groups.clear()
     account = Account(name="remote", groups=["lab"], host="h1")
     assert database.report_changes("h1", [account], ADMISSION) == []
+
+
+@pytest.fixture
+def listed(groups, monkeypatch):
+    """Let the database list its accounts, with ann and a deleted account as members of `lab`."""
+    groups["lab"] = grp.struct_group(("lab", "", 10, ["ann", "deleted"]))
+    monkeypatch.setattr(pwd, "getpwall", lambda: list(map(pwd.getpwnam, USERS)))
+
+
+@pytest.mark.usefixtures("listed")
+@pytest.mark.parametrize("group", ["lab", "vision"], ids=["supplementary", "primary"])
+def test_members_of_a_group_are_those_that_could_log_in(group):
+    assert database.members_of([group, "typo"]) == ({"ann": [group]}, ["typo"])
+
+
+@pytest.mark.parametrize(
+    ("own_uid", "switch", "problems"),
+    [
+        (0, True, ["", "does not exist"]),
+        (2, True, ["is not root", "does not exist"]),
+        (2, False, ["", ""]),
+    ],
+)
+def test_search_finds_the_problem_that_a_launch_would_have(monkeypatch, own_uid, switch, problems):
+    monkeypatch.setattr("os.geteuid", lambda: own_uid)
+    found = search.answer(AccountQuery(names=["ann", "deleted"]), Users(switch=switch)).accounts
+    assert [each.exists for each in found] == [True, False]
+    for account, problem in zip(found, problems, strict=True):
+        assert problem in account.problem
+        assert bool(problem) == bool(account.problem)
+
+
+async def test_search_that_hangs_ends_with_an_error(monkeypatch):
+    monkeypatch.setattr(search, "TIMEOUT_S", 0.05)
+    hanging = search.AccountSearch(switch=True)
+    hanging.argv = ["sleep", "infinity"]
+    assert "did not answer" in (await hanging.find(AccountQuery(names=["ann"]))).error

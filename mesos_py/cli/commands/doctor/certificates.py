@@ -13,11 +13,12 @@ from mesos_py.cli.commands.doctor.verdicts import OK, PROBLEM, WARNING, Verdict,
 EXPIRY_WARNING_DAYS: Final = 30
 EXPIRY_PROBLEM_DAYS: Final = 7
 
-RENEW: Final = "Renew it with `mesos-py security issue`."
+RENEW: Final = "Renew it with `sudo mesos-py security issue` on a master."
 RENEW_ZOOKEEPER: Final = "Renew the certificate or its CA, and restart one server at a time."
 _RENEW_DAEMON: Final = (
-    "Renew it with `mesos-py security issue`. If `mesos-py setup` installed the daemon, see its "
-    "log for the reason why the renewal fails, and docs/reference/security/certificates.md."
+    "See the daemon's log for the reason why the renewal fails, and "
+    "docs/reference/security/certificates.md. If `mesos-py setup` did not install the daemon, "
+    "renew the certificate with `mesos-py security issue`."
 )
 _RENEW_CA: Final = "Renew or replace the CA; see docs/operations/security.md."
 _RENEW_CLIENT: Final = "Renew the certificate or CA in the directory that ?identity= in --zk names."

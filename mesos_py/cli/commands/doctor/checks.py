@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from mesos_py.base.full_disk import MASTER_IS_FULL
 from mesos_py.base.human_units import format_duration, format_size
 from mesos_py.base.image_tools import install_advice
 from mesos_py.cli.commands.doctor import (
+    accounts,
+    address,
     certificates,
+    devices,
     logins,
     network,
     registry,
@@ -21,6 +25,7 @@ from mesos_py.cli.commands.doctor.facts import (
     Agent,
     Cluster,
     Host,
+    LocalMaster,
     Master,
     Offset,
     Probe,
@@ -29,6 +34,7 @@ from mesos_py.cli.commands.doctor.facts import (
 )
 from mesos_py.cli.commands.doctor.findings import Finding
 from mesos_py.cli.commands.doctor.verdicts import (
+    AS_ADMINISTRATOR,
     HERE,
     OK,
     PROBLEM,
@@ -69,6 +75,7 @@ _SHARING_FLAGS: Final = ("allocator", "revocation", "weights", "usage_half_life"
 _CLUSTER_CHECKS: Final = (
     *("reachability", "health", "clock", "certificate", "version"),
     *("policy", "cgroups", "disk", "descriptors", "tenants", "network"),
+    *("accounts", "address", "devices", "logins"),
 )
 
 
@@ -88,9 +95,13 @@ def check_identity(name: str, expires_s: float, authority: str, now_s: float) ->
     return Finding("certificate", name, *verdict)
 
 
-def unusable_identity(error: str) -> Iterator[Finding]:
+def unusable_identity(error: str, local: LocalMaster | None) -> Iterator[Finding]:
     """Report an identity that cannot be loaded, which prevents all checks of the cluster."""
-    fix = "Check MESOS_PY_IDENTITY and the clock, or renew it with `mesos-py security issue`."
+    fix = f"Check the clock, and MESOS_PY_IDENTITY if it is set. {AS_ADMINISTRATOR}"
+    # A login is renewed by the master, and is stored on the disk.
+    if causes := list(_local_causes(local)):
+        fix = _follow(causes[0].check)
+    yield from causes
     yield Finding("certificate", "this identity", PROBLEM, error, fix)
     yield from _skip_all("cluster", "the identity cannot be used")
 
@@ -99,13 +110,11 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
     """Check the daemons. Clocks, versions and policies are compared with the leader's."""
     leaders = [each for each in cluster.masters if each.leading]
     leader = leaders[0] if leaders else Master("", Probe.missing(Unknown("no leader answers")))
+    has_local = any(_is_local(each, cluster) for each in cluster.masters)
+    causes = list(_local_causes(cluster.local)) if has_local or not cluster.masters else []
+    yield from causes
     if cluster.error:
-        fix = (
-            "Check --master and MESOS_PY_IDENTITY, that the masters and any ZooKeeper run, and "
-            "that the masters' firewalls allow their --port."
-        )
-        if any(each.probe.expired for each in cluster.masters):
-            fix = _EXPIRED.fix
+        fix = _leader_fix(cluster, causes)
         yield Finding("reachability", "leader", PROBLEM, cluster.error, fix)
         yield from _skip_all("agents", "no leader listed them")
     elif not cluster.agents:
@@ -121,39 +130,86 @@ def check_cluster(cluster: Cluster, own_version: str, now_s: float) -> Iterator[
     yield Finding("version", HERE, *_version(own_version, leader.version))
     waits = (sharing.long_wait(each, cluster.queue_time_s) for each in cluster.blocked)
     yield from (Finding("queue", "cluster", *verdict) for verdict in waits)
-    if cluster.policy is not None:
+    if isinstance(cluster.policy, Unknown):
+        yield Finding("logins", "cluster", *skipped(cluster.policy))
+    elif cluster.policy is not None:
         for verdict in logins.check(
             cluster.policy, cluster.connected_hosts, cluster.work, len(cluster.masters)
         ):
             yield Finding("logins", "cluster", *verdict)
+    yield from _hidden(cluster, leader)
     yield from zookeeper.check(cluster, now_s)
     yield from network.check(cluster)
+    yield from accounts.check(cluster)
     for master in cluster.masters:
-        for check, verdict in _master(master, leader, now_s):
+        cause = causes[0].check if causes and _is_local(master, cluster) else ""
+        for check, verdict in _master(master, leader, now_s, cause):
             yield Finding(check, master.name, *verdict)
     for agent in cluster.agents:
         for check, verdict in _agent(agent, leader, now_s):
             yield Finding(check, agent.name, *verdict)
+        host = cluster.host_of(agent)
+        yield Finding("address", agent.name, *address.of_agent(agent, host))
+        yield from (Finding("devices", agent.name, *e) for e in devices.of_agent(agent, host))
+
+
+def _hidden(cluster: Cluster, leader: Master) -> Iterator[Finding]:
+    """Name the checks that would otherwise be left out in silence, for lack of a permission."""
+    if not (leader.leading and isinstance(cluster.policy, Unknown)):
+        return
+    if isinstance(metrics := leader.probe.metrics, Unknown):
+        yield Finding("backup", leader.name, *skipped(metrics))
+        if not cluster.members:
+            yield Finding("zookeeper", "cluster", *skipped(metrics))
+    if len(cluster.masters) > 1 and not leader.flags:
+        yield Finding("settings", "cluster", *skipped(cluster.policy))
+
+
+# --- Masters that do not answer ------------------------------------------------------------------
+
+
+def _local_causes(local: LocalMaster | None) -> Iterator[Finding]:
+    """Yield the problems of this host that can keep its master from answering."""
+    if local is None:
+        return
+    if (verdict := _disk(local.disk)).status is PROBLEM:
+        text = f"the disk of the master's {local.work_dir} is full: {verdict.message}"
+        yield Finding("disk", HERE, PROBLEM, text, _FREE_DISK)
+    if (line := local.stale_line) and (verdict := address.stale(line, line.name)).status is PROBLEM:
+        yield Finding("address", HERE, *verdict)
+
+
+def _is_local(master: Master, cluster: Cluster) -> bool:
+    names = cluster.local.names if cluster.local else ()
+    return any(each.host in names for each in master.addresses)
+
+
+def _leader_fix(cluster: Cluster, causes: Sequence[Finding]) -> str:
+    if any(each.probe.expired for each in cluster.masters):
+        return _EXPIRED.fix
+    if causes:
+        return _follow(causes[0].check)
+    if MASTER_IS_FULL in cluster.error:
+        return "Free space on the file system of the master's work directory."
+    return (
+        "Run `sudo mesos-py doctor` on a master, and check that the masters and any ZooKeeper run. "
+        "If all is well there, check --master, your login, and the masters' firewalls."
+    )
+
+
+def _follow(check: str) -> str:
+    return f"Follow the fix of the `{check}` check. If the master has stopped, then start it."
 
 
 # --- Daemons -------------------------------------------------------------------------------------
 
 
-def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
+def _master(
+    master: Master, leader: Master, now_s: float, cause: str
+) -> Iterator[tuple[str, Verdict]]:
+    """Check a master. `cause` is a check that has failed on the master's host, or ""."""
     probe, metrics = master.probe, master.probe.metrics
-    if probe.expired:
-        yield "reachability", _EXPIRED
-    elif master.error and master.remembered:
-        fix = "Start the master. If you removed it for good, restart the others one at a time."
-        yield "reachability", Verdict(PROBLEM, f"has left the election; {master.error}", fix)
-    elif probe.error and leader.probe.is_relayed:
-        # The firewall that hides the leader's HTTP port also hides a standby's, which has no relay.
-        yield "reachability", Verdict(SKIPPED, probe.error, "Run `doctor` on one of the servers.")
-    elif error := master.error or probe.error:
-        fix = "Start the master, and check its certificate and the firewall for both its ports."
-        yield "reachability", Verdict(PROBLEM, error, fix)
-    else:
-        yield "reachability", Verdict(OK, "leader" if master.leading else "standby")
+    yield "reachability", _master_reachability(master, leader, cause)
     if master is leader and is_too_old(master.version):
         yield "version", _version(master.version, leader.version)
     if master is not leader:
@@ -179,6 +235,27 @@ def _master(master: Master, leader: Master, now_s: float) -> Iterator[tuple[str,
         yield "disk", Verdict(WARNING, f"{count:g} history writes failed in this term", fix)
 
 
+def _master_reachability(master: Master, leader: Master, cause: str) -> Verdict:
+    probe = master.probe
+    if probe.expired:
+        return _EXPIRED
+    if master.error and cause:
+        return Verdict(PROBLEM, master.error, _follow(cause))
+    if master.error and master.remembered:
+        fix = "Start the master. If you removed it for good, restart the others one at a time."
+        return Verdict(PROBLEM, f"has left the election; {master.error}", fix)
+    if probe.error and leader.probe.is_relayed:
+        # The firewall that hides the leader's HTTP port also hides a standby's, which has no relay.
+        return Verdict(SKIPPED, probe.error, AS_ADMINISTRATOR)
+    if error := master.error or probe.error:
+        fix = (
+            "On its host, start the master or see its log, and run `sudo mesos-py doctor`. If all "
+            "is well there, check the firewall for both its ports."
+        )
+        return Verdict(PROBLEM, error, fix)
+    return Verdict(OK, "leader" if master.leading else "standby")
+
+
 def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
     record, probe = agent.record, agent.probe
     for verdict in _agent_reachability(agent):
@@ -192,14 +269,6 @@ def _agent(agent: Agent, leader: Master, now_s: float) -> Iterator[tuple[str, Ve
             yield "health", Verdict(PROBLEM, f"{each.check}: {each.message}", fix)
         if not record.problems:
             yield "health", Verdict(OK, "reports no failing check")
-        for device in record.devices:
-            if device.problem:
-                fix = "Restore the device and its driver."
-                if device.cause:
-                    fix = (
-                        "Remove the cause. `mesos-py reactivate HOST --gpu N` forgets past causes."
-                    )
-                yield "devices", Verdict(WARNING, f"{device.name}: {device.problem}", fix)
         yield "policy", _agent_policy(agent)
     yield "clock", _clock(probe.clock, leader.probe.clock)
     if refusal := next((each for each in record.problems if each.check == "version"), None):
@@ -224,7 +293,7 @@ def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
         if probe.error:
             fix = (
                 "Start the agent. If it exits, its log has the cause, such as an expired "
-                "certificate. Run `mesos-py gone AGENT` only if it will not return."
+                "certificate. Run `sudo mesos-py gone AGENT` only if it will not return."
             )
             yield Verdict(status, f"{state}; {probe.error}", fix)
         else:
@@ -234,12 +303,16 @@ def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
     if isinstance(agent.callback_error, Unknown):
         yield skipped(agent.callback_error)
     elif agent.callback_error:
-        fix = "Open the agent's --port in its firewall; check --advertise-ip and its certificate."
+        fix = (
+            "Open the agent's --port in its firewall; check --advertise-ip and its certificate. If "
+            "its address has changed, correct its name in DNS or in the master's /etc/hosts, and "
+            "run `sudo mesos-py setup hosts HOST` on the master."
+        )
         yield Verdict(PROBLEM, f"the leader cannot call it: {agent.callback_error}", fix)
     else:
         yield Verdict(OK, "it and the leader reach each other")
     if probe.error:
-        fix = "Open the agent's --http-port to the masters, and use an administrator's identity."
+        fix = f"Open the agent's --http-port to the masters. {AS_ADMINISTRATOR}"
         yield Verdict(WARNING, f"this host cannot reach {probe.error}", fix)
 
 
@@ -277,7 +350,7 @@ def _version(own: str, leader: str) -> Verdict:
     if not own or not leader:
         return Verdict(SKIPPED, "the leader's version is unknown" if own else "it is unknown")
     if own != leader:
-        fix = "Finish the upgrade: masters first, then agents, then clients."
+        fix = "Finish the upgrade: the masters and agents with `setup hosts`, then the clients."
         return Verdict(WARNING, f"runs {own}, but the leader runs {leader}", fix)
     return Verdict(OK, f"runs {own}")
 
@@ -300,7 +373,7 @@ def _agent_policy(agent: Agent) -> Verdict:
         return Verdict(PROBLEM, status.problem, _SEE_LOG)
     if record.HasField("security_policy_current"):
         if not record.security_policy_current:
-            fix = "Run `mesos-py security apply DIR`. If the agent stays behind, see its log."
+            fix = "Run `sudo mesos-py security apply`. If the agent stays behind, see its log."
             return Verdict(PROBLEM, f"{_enforces(status.version)}, not the leader's policy", fix)
     elif agent.probe.expires_s is not None and not status.digest:
         return Verdict(SKIPPED, "it reports no policy to compare")

@@ -17,6 +17,7 @@ from mesos_py.cli import queue_text
 from mesos_py.cli.commands.doctor import network
 from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Master, Probe, Unknown
 from mesos_py.cli.commands.doctor.probe import DENIED, Prober
+from mesos_py.cli.commands.doctor.verdicts import AS_ADMINISTRATOR
 from mesos_py.election.parse import SESSION_TIMEOUT_S, parse_where
 from mesos_py.election.zookeeper.members import probe_members
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
@@ -24,8 +25,10 @@ from mesos_py.errors import MesosPyError, Refused, Unavailable
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
 from mesos_py.streams.relay import Relay
+from mesos_py.v1 import inspection_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.connectivity_pb2 import Report
+from mesos_py.v1.security_pb2 import Summary
 from mesos_py.v1.transfer_pb2 import RelayRequest
 
 type Record = op.Response.GetAgents.Agent
@@ -35,12 +38,12 @@ MAX_PARALLEL: Final = 64
 # and the number of agents that it calls at once.
 _MAX_CALLBACK_S: Final = 30.0
 _CALLBACK_BATCH: Final = 100
-# The longest time for which the leader waits for the agents in CHECK_CONNECTIVITY.
+# The longest time for which the leader waits for the agents in CHECK_CONNECTIVITY, and for each
+# batch of agents in INSPECT_HOSTS.
 _CONNECTIVITY_S: Final = 60.0
-_NO_PORT: Final = Unknown(
-    "this standby's HTTP port is unknown",
-    "Use an identity issued with --admin, or pass the ZooKeeper URL to --master.",
-)
+_INSPECTION_S: Final = 50.0
+_NO_PORT: Final = Unknown("it does not lead, and its HTTP port is unknown", AS_ADMINISTRATOR)
+_NOT_ADMINISTRATOR: Final = Unknown("only an administrator can check this", AS_ADMINISTRATOR)
 
 
 class Survey:
@@ -94,23 +97,38 @@ class Survey:
             found.connected_hosts = [
                 e.agent_info.hostname for e in records if e.state == "connected"
             ]
-            if self._prober.may_read_metrics:
-                try:
-                    found.policy = client.security_policy()
-                except Unavailable as error:
-                    found.gaps.append(
-                        Unknown(f"the leader did not send its policy: {error.message}")
-                    )
-                except MesosPyError:
-                    pass  # The caller is not an administrator.
+            found.policy = self._read_policy(client)
             wanted = list(filter(is_wanted, records))
             connected = [each.agent_info for each in records if each.state == "connected"]
             connectivity = None
             if wanted and network.spans_hosts(info, connected):
                 connectivity = pool.submit(self._check_connectivity)
+            inspection = pool.submit(self._inspect_hosts, len(connected)) if wanted else None
             found.agents = self._inspect_agents(client, pool, wanted, len(records))
+            found.inspection = inspection.result() if inspection else None
             found.connectivity = connectivity.result() if connectivity else None
         return found
+
+    def _read_policy(self, client: OperatorClient) -> Summary | Unknown:
+        if not self._prober.may_read_metrics:
+            return _NOT_ADMINISTRATOR
+        try:
+            return client.security_policy()
+        except Unavailable as error:
+            return Unknown(f"the leader did not send its policy: {error.message}")
+        except MesosPyError:
+            return _NOT_ADMINISTRATOR
+
+    def _inspect_hosts(self, agents: int) -> inspection_pb2.Report | Unknown:
+        if not self._prober.may_read_metrics:
+            return DENIED
+        try:
+            with self._connect(self._master) as client:
+                batches = agents // _CALLBACK_BATCH + 1
+                self._allow(client, self._timeout_s + _INSPECTION_S * batches)
+                return client.execute(op.Call(type=op.Call.INSPECT_HOSTS)).inspect_hosts
+        except MesosPyError as error:
+            return Unknown(f"the leader did not inspect the hosts: {error.message}")
 
     def _check_connectivity(self) -> Report | Unknown:
         if not self._prober.may_read_metrics:

@@ -64,14 +64,14 @@ def command(
 
     \b
     Examples:
-      mesos-py doctor         # all masters and agents
+      sudo mesos-py doctor    # on a master: all masters and agents
       mesos-py doctor --host  # this machine
       mesos-py doctor --gpus  # CUDA, isolation and measurement
 
-    The checks cover reachability in both directions, firewalls between the hosts, agent health,
-    clocks, certificates, versions, ZooKeeper, the registry and its backups, security policies, the
-    protection of tenants, cgroups, disk space, descriptor limits and image tools. They change
-    nothing.
+    The checks cover reachability in both directions, firewalls between the hosts, Unix accounts,
+    GPUs that are not offered, agent health, clocks, certificates, versions, ZooKeeper, the registry
+    and its backups, security policies, the protection of tenants, cgroups, disk space, descriptor
+    limits and image tools. They change nothing. Some of them need an administrator.
 
     Exits with 1 if there is a problem, or else with 5 if a check could not run. Warnings do not
     affect the exit code.
@@ -112,7 +112,7 @@ def _check_cluster(
     master: str, timeout_s: float, is_wanted: Callable[[Record], bool]
 ) -> Iterator[Finding]:
     """Check the masters and the wanted agents."""
-    from mesos_py.cli.commands.doctor import checks
+    from mesos_py.cli.commands.doctor import checks, host
     from mesos_py.cli.commands.doctor.cluster import Survey
     from mesos_py.security.expiry import own_expiry
     from mesos_py.security.identity import Identity
@@ -125,7 +125,7 @@ def _check_cluster(
     try:
         identity = Identity.from_environment()
     except MesosPyError as error:
-        yield from checks.unusable_identity(error.message)
+        yield from checks.unusable_identity(error.message, host.inspect_master())
         return
     survey = Survey(master, identity, timeout_s)
     own = {"this identity": identity, "this identity for ZooKeeper": survey.zookeeper_identity}
@@ -135,4 +135,6 @@ def _check_cluster(
         if (tls := each.tls()) is not None and math.isfinite(tls.expires_s):
             yield checks.check_identity(name, *own_expiry(tls), time.time())
     cluster = survey.run(is_wanted)
+    if cluster.error or any(each.error for each in cluster.masters):
+        cluster.local = host.inspect_master()
     yield from checks.check_cluster(cluster, VERSION, time.time())

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.election.zookeeper.members import Member
+from mesos_py.v1 import inspection_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.connectivity_pb2 import Report
 from mesos_py.v1.security_pb2 import Summary
@@ -103,6 +104,17 @@ class Agent:
     callback_error: str | Unknown = ""
 
 
+@dataclass(frozen=True)
+class LocalMaster:
+    """The faults of this host that can explain why its master does not answer."""
+
+    # The names and addresses by which `doctor` may have called the master.
+    names: Collection[str]
+    work_dir: str
+    disk: Values
+    stale_line: inspection_pb2.StaleLine | None = None
+
+
 @dataclass
 class Cluster:
     """The inspected masters and agents. `error` says why the leader could not be queried."""
@@ -120,10 +132,25 @@ class Cluster:
     # The owner and a description of each entry of the queue.
     work: Sequence[tuple[str, str]] = ()
     # The security policy, which only administrators can read.
-    policy: Summary | None = None
+    policy: Summary | Unknown | None = None
     connected_hosts: Sequence[str] = ()
     # The test connections between the hosts, or None if the cluster has only one host.
     connectivity: Report | Unknown | None = None
+    # What the agents report about their hosts, or None if no agent was to be inspected.
+    inspection: inspection_pb2.Report | Unknown | None = None
+    # What `doctor` found on its own host, where it looks only if a master fails.
+    local: LocalMaster | None = None
+
+    def host_of(self, agent: Agent) -> inspection_pb2.Host | Unknown:
+        """Return what an agent reports about its host."""
+        if agent.record.state != "connected":
+            return Unknown("it is not connected")
+        if isinstance(self.inspection, Unknown):
+            return self.inspection
+        agent_id = agent.record.agent_info.id.value
+        hosts = self.inspection.hosts if self.inspection else ()
+        absent = Unknown("the leader did not inspect it", "Try again.")
+        return next((each for each in hosts if each.agent_id == agent_id), absent)
 
 
 @dataclass(frozen=True)

@@ -77,7 +77,7 @@ def check_tasks(
             found = [each for some in results for each in some]
     except MesosPyError as error:
         return [Finding("gpu-cuda", "the cluster", SKIPPED, error.message)]
-    fix = "Give the agent --devices gpus=nvidia.com/gpu."
+    fix = "Run `sudo mesos-py doctor` on a master, which finds the GPUs that are not offered."
     return found or [Finding("gpu-cuda", "the cluster", SKIPPED, "no agent offers a GPU", fix)]
 
 

@@ -7,12 +7,19 @@ import os
 import resource
 import socket
 from pathlib import Path
+from typing import Any, Final
 
 import psutil
 
 from mesos_py.base.image_tools import DEBIAN_PACKAGES, ToolTooOld, find_tool, uses_dnf
-from mesos_py.cli.commands.doctor.facts import Host, Unknown, Values
+from mesos_py.cli.commands.doctor.facts import Host, LocalMaster, Unknown, Values
+from mesos_py.config import textfiles
+from mesos_py.errors import MesosPyError
+from mesos_py.host.hosts_file import read_stale_line
 from mesos_py.telemetry.host import disk_values
+
+MASTER_CONFIG: Final = "/etc/mesos-py/master.conf"
+MASTER_WORK_DIR: Final = "/var/lib/mesos-py/master"
 
 
 def inspect_host(work_dir: Path) -> Host:
@@ -32,6 +39,22 @@ def inspect_host(work_dir: Path) -> Host:
         uses_dnf=uses_dnf(),
         outdated_image_tools=outdated_tools,
     )
+
+
+def inspect_master() -> LocalMaster | None:
+    """Inspect the master that is installed on this machine, if there is one."""
+    source = os.environ.get("MESOS_PY_MASTER_CONFIG") or MASTER_CONFIG
+    flags: dict[str, Any] = {}
+    # Other users than root may be unable to read the file, and then check the default directory.
+    with contextlib.suppress(MesosPyError):
+        text = textfiles.read_text("config", source)
+        flags = dict(textfiles.parse_toml("config", text, source=source).get("master", {}))
+    if not (flags or os.path.lexists(source)):
+        return None
+    work_dir, name = str(flags.get("work-dir", MASTER_WORK_DIR)), str(flags.get("hostname", ""))
+    names = {*own_names(), "localhost", name}
+    line = read_stale_line(name)
+    return LocalMaster(names, work_dir, _disk(Path(work_dir).absolute()), line)
 
 
 def own_names() -> set[str]:

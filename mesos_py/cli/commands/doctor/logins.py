@@ -12,6 +12,7 @@ from mesos_py.security.logins.names import account_of
 from mesos_py.v1.security_pb2 import Summary
 
 _MAX_LISTED: Final = 10
+_ADMIT: Final = "sudo mesos-py security admit"
 
 
 def check(
@@ -23,10 +24,10 @@ def check(
     admission = with_accounts(acls, accounts).admission
     for host in admission.hosts:
         if host not in connected:
-            fix = f"Start it, or run `mesos-py security admit DIR --remove --login-host {host}`."
+            fix = f"Start it, or run `{_ADMIT} --remove --login-host {host} --apply`."
             yield Verdict(WARNING, f"the login host {host} is not a connected agent", fix)
     if masters > 1 and len(admission.hosts) == 1:
-        fix = "Add another host with `mesos-py security admit DIR --login-host HOST --apply`."
+        fix = f"Add another host with `{_ADMIT} --login-host HOST --apply`."
         yield Verdict(WARNING, f"nobody can log in while {admission.hosts[0]} is down", fix)
     left: dict[str, list[str]] = {}
     for owner, description in work:

@@ -18,6 +18,7 @@ from prometheus_client.samples import Sample
 from mesos_py.base.address import Address, MasterAddress, parse_address
 from mesos_py.base.dialing import dial
 from mesos_py.cli.commands.doctor.facts import Candidate, Offset, Probe, Unknown
+from mesos_py.cli.commands.doctor.verdicts import AS_ADMINISTRATOR
 from mesos_py.election.zookeeper.members import Member, State
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.http import blocking
@@ -28,9 +29,7 @@ from mesos_py.security.tls.contexts import new_context
 from mesos_py.streams.relay import DIRECT_S, relay_mode
 
 NO_ANSWER: Final = Unknown("it does not answer")
-DENIED: Final = Unknown(
-    "this identity may not read metrics", "Use an identity issued with --metrics or --admin."
-)
+DENIED: Final = Unknown("this identity may not read metrics", AS_ADMINISTRATOR)
 _EXPIRED: Final = Unknown("its certificate has expired")
 _LABELLED: Final = ("mesos_py_master_zookeeper_", "mesos_py_master_election_candidate")
 _MAX_BYTES: Final = 64 << 20

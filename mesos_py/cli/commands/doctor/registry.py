@@ -14,8 +14,8 @@ MAX_BACKUP_AGE_S: Final = 2 * 86400
 _SUSPECT: Final = Verdict(
     PROBLEM,
     "the registry is empty, out of date or from another cluster",
-    "Run `mesos-py registry restore FILE`, or `mesos-py registry accept` to continue with this "
-    "registry; see docs/operations/lost-registry.md.",
+    "On a master, run `sudo mesos-py registry restore FILE`, or `sudo mesos-py registry accept` to "
+    "continue with this registry; see docs/operations/lost-registry.md.",
 )
 _UNUSED: Final = Verdict(
     WARNING,
@@ -45,7 +45,7 @@ def of_master(master: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
 
 
 def _backup_age(metrics: Mapping[str, float], now_s: float) -> Verdict:
-    fix = "Check --backup-interval and the master's log, or run `mesos-py registry backup`."
+    fix = "Check --backup-interval and the master's log, or run `sudo mesos-py registry backup`."
     written_s = metrics.get("backup_last_success_timestamp_seconds")
     if not written_s:
         return Verdict(WARNING, "has not written a backup yet", fix)

@@ -18,13 +18,13 @@ def long_wait(blocked: Row, now_s: float) -> Verdict:
         f"behind {holder}, who holds {held} with a fair share of {share}"
     )
     if blocked["role"] is None:
-        fix = "Ask an operator to run `mesos-py doctor`, which prints the command to set a limit."
+        fix = "On a master, `sudo mesos-py doctor` prints the command to set a limit."
     else:
         limits = sorted(blocked["user_limit"].items())
         amounts = ";".join(f"{name}:{amount:.15g}" for name, amount in limits)
         command = shlex.join(["mesos-py", "roles", "set", blocked["role"], "--user-limit", amounts])
         fix = (
-            f"Ask {holder} to end some work. To limit each user from now on, run `{command}`. "
+            f"Ask {holder} to end some work. To limit each user from now on, run `sudo {command}`. "
             "The limit stops no running task."
         )
     return Verdict(WARNING, printable(message), printable(fix))

@@ -13,8 +13,8 @@ from mesos_py.cli.commands.doctor.verdicts import OK, WARNING, Verdict, read, sk
 
 _SECURE: Final = "Start the daemon with --security-dir; see docs/operations/security.md."
 _OWN_ROLES: Final = (
-    "Give each tenant a role with `mesos-py security issue DIR user NAME --role NAME`, then run "
-    "`mesos-py security remove-rights DIR NAME --role '*' --apply`."
+    "Give each tenant a role with `sudo mesos-py security issue user NAME --role NAME`, then run "
+    "`sudo mesos-py security remove-rights NAME --role '*' --apply`."
 )
 # The message and the fix for each gauge that is 0 if a protection is missing.
 _DAEMON: Final = {

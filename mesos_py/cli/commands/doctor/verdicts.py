@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 from typing import Final, NamedTuple
 
 from mesos_py.cli.commands.doctor.facts import Unknown, Values
@@ -10,6 +11,7 @@ from mesos_py.cli.commands.doctor.findings import Status
 
 OK, SKIPPED, WARNING, PROBLEM = Status.OK, Status.SKIPPED, Status.WARNING, Status.PROBLEM
 HERE: Final = "this host"
+AS_ADMINISTRATOR: Final = "Run `sudo mesos-py doctor` on a master."
 
 
 class Verdict(NamedTuple):
@@ -28,6 +30,11 @@ def read(metrics: Values, *names: str) -> list[float] | Unknown:
         return Unknown("it does not report this", "Wait until it has started.")
     values = [metrics[name] for name in names]
     return values if all(map(math.isfinite, values)) else Unknown("it cannot measure this")
+
+
+def set_up_again(host: str, *options: str) -> str:
+    """Return the command, in backquotes, with which root on a master updates a host."""
+    return f"`{shlex.join(['sudo', 'mesos-py', 'setup', 'hosts', host, *options])}`"
 
 
 def skipped(unknown: Unknown) -> Verdict:

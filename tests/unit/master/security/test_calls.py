@@ -26,6 +26,7 @@ NEEDS = [
     ("GET_FLAGS", None, [Action.VIEW_FLAGS], None),
     ("GET_METRICS", None, [Action.GET_ENDPOINTS], METRICS),
     ("CHECK_CONNECTIVITY", None, [Action.GET_ENDPOINTS], METRICS),
+    ("INSPECT_HOSTS", None, [Action.GET_ENDPOINTS], METRICS),
     ("SET_LOGGING_LEVEL", None, [Action.SET_LOG_LEVEL], None),
     ("LIST_FILES", None, [Action.ACCESS_MESOS_LOGS], None),
     ("READ_FILE", None, [Action.ACCESS_MESOS_LOGS], None),

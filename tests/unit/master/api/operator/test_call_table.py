@@ -28,6 +28,7 @@ def test_only_get_calls_and_known_exceptions_are_marked_read_only_operator_calls
         "CHECK_CONNECTIVITY",
         "CHECK_PLAN",
         "EXPLAIN",
+        "INSPECT_HOSTS",
         "LIST_FILES",
         "READ_FILE",
         "SET_LOGGING_LEVEL",

@@ -5,12 +5,13 @@ from dataclasses import replace
 import pytest
 
 from mesos_py.base.address import MasterAddress
-from mesos_py.cli.commands.doctor.checks import check_cluster, check_host
+from mesos_py.cli.commands.doctor.checks import check_cluster, check_host, unusable_identity
 from mesos_py.cli.commands.doctor.facts import (
     Agent,
     Candidate,
     Cluster,
     Host,
+    LocalMaster,
     Master,
     Offset,
     Probe,
@@ -19,8 +20,10 @@ from mesos_py.cli.commands.doctor.facts import (
 from mesos_py.cli.commands.doctor.findings import exit_code, report
 from mesos_py.election.zookeeper.members import Member, State
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.inspection_pb2 import Report, StaleLine
 
 DAY, GB = 86400, 1 << 30
+NOT_CONNECTED = "health skipped, policy skipped, address skipped, devices skipped"
 PROTECTIONS = {
     "logins_required": "login",
     "default_deny": "default-deny",
@@ -54,8 +57,9 @@ def agent(seen=LEADER.probe, callback_error="", **fields):
     return Agent("agent a", op.Response.GetAgents.Agent(**fields), seen, callback_error)
 
 
-def judge(*agents, masters=(LEADER,), error=""):
-    return list(check_cluster(Cluster(masters, agents, error), "1.0", 0))
+def judge(*agents, masters=(LEADER,), error="", **facts):
+    cluster = Cluster(masters, agents, error, inspection=Report(hosts=[{}]), **facts)
+    return list(check_cluster(cluster, "1.0", 0))
 
 
 def faults(findings):
@@ -90,16 +94,13 @@ def faults(findings):
         (agent(security_policy_current=None), "policy skipped"),
         (agent(security_policy={"problem": "cannot be cached"}), "policy problem"),
         (agent(version="0.0.1"), "version problem"),
-        (agent(devices=[{"name": "a"}, {"name": "b", "problem": "gone"}]), "devices warning"),
+        (agent(devices=[{"name": "a"}, {"name": "b", "problem": "gone"}]), "devices problem"),
         (agent(version="0.9"), "version warning"),
         (agent(problems=[{"check": "docker"}, {"check": "new"}]), "health problem, health problem"),
         (agent(callback_error="timed out"), "reachability problem"),
         (agent(callback_error=Unknown("no leader")), "reachability skipped"),
-        (agent(state="unreachable"), "reachability problem, health skipped, policy skipped"),
-        (
-            agent(state="unreachable", deactivated=True),
-            "reachability warning, health skipped, policy skipped",
-        ),
+        (agent(state="unreachable"), f"reachability problem, {NOT_CONNECTED}"),
+        (agent(state="unreachable", deactivated=True), f"reachability warning, {NOT_CONNECTED}"),
         (
             agent(replace(probe(), metrics={})),
             "descriptors skipped, disk skipped, cgroups skipped, tenants skipped",
@@ -300,3 +301,46 @@ def test_closed_http_port_of_a_standby_is_no_problem_behind_a_firewall(is_relaye
 def test_leader_below_the_version_floor_is_a_problem():
     found = [e for e in judge(masters=(replace(LEADER, version="0.0.1"),)) if e.check == "version"]
     assert any(e.status == "problem" and "oldest supported" in e.message for e in found)
+
+
+FULL = LocalMaster({"m1"}, "/var/lib/m", METRICS | {"work_dir_free_bytes": 0})
+
+
+def without_leader(host="m1", error="refused", **facts):
+    """Return the problems that `doctor` finds if the only master does not answer."""
+    address, seen = MasterAddress(host, 5060), Probe.missing(Unknown("no answer"))
+    master = Master(f"master {host}", seen, error=error, address=address)
+    return [e for e in judge(masters=[master], error=error, **facts) if e.status == "problem"]
+
+
+def test_full_disk_of_a_local_master_that_is_down_replaces_the_other_advice():
+    disk, *others = without_leader(local=FULL)
+    assert "/var/lib/m is full" in disk.message
+    assert ["`disk` check" in each.fix for each in others] == [True, True]
+
+
+def test_full_local_disk_is_not_blamed_for_a_master_on_another_host():
+    assert faults(without_leader("m2", local=FULL)) == "reachability problem, reachability problem"
+
+
+def test_leader_that_reports_its_full_disk_is_told_to_free_space():
+    leader, _ = without_leader(error="the master's disk is full; it serves again")
+    assert leader.fix.startswith("Free space")
+
+
+def test_full_disk_is_named_if_it_keeps_a_login_from_being_renewed():
+    disk, identity, *_ = unusable_identity("cannot renew the login", FULL)
+    assert (disk.check, disk.status) == ("disk", "problem")
+    assert "`disk` check" in identity.fix
+
+
+def test_outdated_address_of_a_local_master_that_does_not_answer_is_named():
+    text = "192.0.2.1 m1 # was 127.0.1.1 before `mesos-py setup`"
+    line = StaleLine(name="m1", address="192.0.2.1", text=text)
+    found, *_ = without_leader(local=replace(FULL, disk=METRICS, stale_line=line))
+    assert "`sudo mesos-py setup hosts m1`" in found.fix
+
+
+def test_checks_that_need_the_policy_are_reported_as_skipped_without_it():
+    findings = judge(agent(), policy=Unknown("denied"))
+    assert (faults(findings), exit_code(findings)) == ("logins skipped, accounts skipped", 5)

@@ -6,6 +6,7 @@ import json
 import socket
 import ssl
 import time
+from pathlib import Path
 from types import SimpleNamespace
 
 import psutil
@@ -15,6 +16,7 @@ from aiohttp.test_utils import RawTestServer
 from click.testing import CliRunner
 
 from mesos_py.base.address import Address
+from mesos_py.cli.commands.doctor import host
 from mesos_py.cli.commands.doctor.command import command
 from mesos_py.cli.commands.doctor.facts import Unknown
 from mesos_py.cli.commands.doctor.host import inspect_host
@@ -118,3 +120,13 @@ async def test_probe_finds_the_first_certificate_to_expire(tmp_path, first, auth
     assert (found.expires_s, found.authority) == (earliest.timestamp(), authority)
     assert found.expired == diagnosed.expired == (days < 0)
     assert requests == ([] if found.expired else ["/version", "/metrics"])
+
+
+def test_full_disk_from_the_local_masters_configuration_is_named(doctor, tmp_path, monkeypatch):
+    (config := tmp_path / "master.conf").write_text('[master]\nwork-dir = "/srv/master"\n')
+    full = {"size_bytes": 1 << 30, "free_bytes": 0, "inodes": 0, "free_inodes": 0}
+    disks = {Path("/srv/master"): {f"work_dir_{name}": value for name, value in full.items()}}
+    monkeypatch.setattr(host, "disk_values", disks.__getitem__)
+    rows = json.loads(doctor(MESOS_PY_MASTER_CONFIG=str(config)).stdout)
+    assert "/srv/master is full" in rows[0]["message"]
+    assert not [row for row in rows if "firewall" in row["fix"] or "certificate" in row["fix"]]
