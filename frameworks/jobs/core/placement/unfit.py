@@ -1,4 +1,4 @@
-"""Keep a batch job away from the agents that lack the disk space or the account for its tasks.
+"""Keep a job away from the agents that lack the disk space or the account for its tasks.
 
 Suppose that gpu1 has no room for a sweep's files. The index starts again without using a retry, and
 the sweep avoids gpu1 for a while. If gpu2 has no room either and the cluster has no other agent,
@@ -12,7 +12,7 @@ from typing import Final
 
 from frameworks.jobs.core.placement import gangs
 from frameworks.jobs.core.placement.placer import Placer
-from frameworks.jobs.core.spec.job import BATCH
+from frameworks.jobs.core.spec.job import SYSTEM
 from frameworks.jobs.core.state.records import Attempt, Job, Slot, Unfit, Want
 from frameworks.jobs.core.state.room import Room
 from frameworks.jobs.core.state.state import MAX_MESSAGE, State
@@ -28,7 +28,8 @@ AVOID_S: Final = 600.0
 
 def on_end(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> TaskStatus:
     """Return the status to act on: that of a returned launch, if the task should run elsewhere."""
-    if not status.agent_unfit or job.type != BATCH or attempt.stopping:
+    # A system job has no other agent to go to.
+    if not status.agent_unfit or job.type == SYSTEM or attempt.stopping:
         return status
     known = job.unfit.get(attempt.agent_id)
     if known is not None and known.is_last_resort:

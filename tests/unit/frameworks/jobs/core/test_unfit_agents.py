@@ -1,9 +1,9 @@
-"""Batch jobs on agents that lack the disk space or the account for their tasks."""
+"""Batch jobs and services on agents that lack the disk space or the account for their tasks."""
 
 import pytest
 
 from frameworks.jobs.core.placement.unfit import AVOID_S
-from tests.kit.job_world.world import World, batch
+from tests.kit.job_world.world import World, batch, service
 
 
 def world_with(*, full, hosts=2, cpus=2):
@@ -71,3 +71,24 @@ def test_full_agent_still_takes_other_jobs_of_the_same_size():
     world.apply(batch(name="other", command="forever", cpus=2))
     world.run_for(30)
     assert [each.host for each in world.alive("other")] == [full]
+
+
+def test_update_of_a_service_is_not_rolled_back_because_of_an_unfit_agent():
+    world, (fit,) = world_with(full=0, hosts=1, cpus=16)
+    world.deploy(service(cpus=1, instances=4))
+    for _ in range(3):
+        world.add_host(16).full = True
+
+    world.apply(service(command="v2", cpus=1, instances=4))
+    world.finish_update()
+    assert world.status()["update"]["state"] == "complete"
+    assert [each.host for each in world.alive("web")] == [fit] * 4
+
+
+def test_service_that_fits_nowhere_reports_the_cause_and_backs_off():
+    world, _ = world_with(full=2)
+    world.apply(service(cpus=1, instances=1))
+    world.run_for(120)
+
+    assert "No space left" in world.status()["update"]["message"]
+    assert len(world.launches()) < 15
