@@ -21,6 +21,7 @@ from mesos_py.v1.inspection_pb2 import Account, AccountQuery, Accounts
 
 PASSWD: Final = Path("/etc/passwd")
 TIMEOUT_S: Final = 20.0
+_EXIT_WAIT_S: Final = 2.0
 _NO_SWITCH: Final = "--no-switch-user"
 
 
@@ -50,6 +51,9 @@ class AccountSearch:
         finally:
             with contextlib.suppress(ProcessLookupError):
                 child.kill()
+            # A process that is stuck in the kernel survives SIGKILL.
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(child.communicate(), _EXIT_WAIT_S)
         if child.returncode:
             return Accounts(error=f"the lookup ended with status {child.returncode}")
         return Accounts.FromString(output)

@@ -491,7 +491,8 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
 
 
 def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
-    if given == "" and each.default is None and not each.required and each.kind is not text_list:
+    is_list = each.kind.name == text_list.name
+    if given == "" and each.default is None and not each.required and not is_list:
         return None
     try:
         value = each.kind.read(given)

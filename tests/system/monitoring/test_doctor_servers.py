@@ -1,4 +1,4 @@
-"""`doctor` on real agents, of which one lacks an account, ignores its GPUs and has a new address."""
+"""`doctor` on a real agent that lacks accounts, ignores its GPUs and has a new address."""
 
 import json
 from pathlib import Path
@@ -18,7 +18,7 @@ GID = 61000
 
 
 def start(cluster, name, nvml, flags, **added):
-    """Start an agent with its own copies of /etc/passwd, group and hosts, plus the `added` lines."""
+    """Start an agent with private copies of some files in /etc, which get the `added` lines."""
     mounts = {}
     for file, text in added.items():
         mounts[f"/etc/{file}"] = copy = cluster.directory / f"{name}.{file}"
@@ -54,7 +54,7 @@ def test_doctor_names_the_faults_of_one_server_while_work_runs_on_the_other():
 
         ended = cluster.cli("doctor", "--json", "--timeout", "90s")
         problems = [row for row in json.loads(ended.out) if row["status"] == "problem"]
-        assert {row["subject"] for row in problems} == {"agent gpu2"}
+        assert {row["subject"] for row in problems} == {"agent gpu2"}, problems
         assert {row["check"]: row["message"] for row in problems} == {
             "accounts": "has no account for ann61, ben61",
             "address": "its /etc/hosts maps gpu2 to 192.0.2.99, which is not one of its addresses",

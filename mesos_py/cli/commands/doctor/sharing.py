@@ -18,7 +18,7 @@ def long_wait(blocked: Row, now_s: float) -> Verdict:
         f"behind {holder}, who holds {held} with a fair share of {share}"
     )
     if blocked["role"] is None:
-        fix = "On a master, `sudo mesos-py doctor` prints the command to set a limit."
+        fix = "Ask an operator to run `sudo mesos-py doctor`, which prints the command for a limit."
     else:
         limits = sorted(blocked["user_limit"].items())
         amounts = ";".join(f"{name}:{amount:.15g}" for name, amount in limits)

@@ -43,7 +43,9 @@ def take(monkeypatch, tmp_path):
         return {"gpus": [{"index": "0"}, *sliced, {"index": "2:0"}]}
 
     async def run(setting="", resources="", found=0):
-        flags = config.load(DeviceFlags, "MESOS_PY_AGENT_", config_text=f"[agent]\n{setting}")
+        flags = config.load(
+            DeviceFlags, "MESOS_PY_AGENT_", config_text=f"[agent]\n{setting}", file_uris=True
+        )
         pool = DevicePool(
             DeviceSettings(parse_kinds(flags.devices or ())), Resources.parse("gpus:1")
         )

@@ -60,8 +60,8 @@ async def test_doctor_names_both_users_and_a_command_that_limits_the_holder(role
         "of 2 CPUs"
     )
     words = shlex.split(finding.fix.split("`")[1])
-    assert words[:3] == ["mesos-py", "roles", "set"]
-    options = roles.set_.make_context("set", words[3:]).params
+    assert words[:4] == ["sudo", "mesos-py", "roles", "set"]
+    options = roles.set_.make_context("set", words[4:]).params
     policy, fields = roles.changes_of(options)
     change = {"role": options["role"], "policy": policy, "fields": fields}
     await lab.ask(Call.UPDATE_ROLES, update_roles={"changes": [change]})

@@ -1,6 +1,5 @@
 """The detection of network file systems."""
 
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -32,6 +31,6 @@ def test_nearest_mount_decides_whether_a_path_is_remote(tmp_path, monkeypatch, n
 def test_share_is_found_even_if_the_automounter_has_not_mounted_it(
     monkeypatch, path, kind, expected
 ):
-    mounts = [SimpleNamespace(mountpoint=path, fstype=kind)]
+    mounts = [Mock(mountpoint=path, fstype=kind)]
     monkeypatch.setattr("psutil.disk_partitions", lambda all: mounts)
     assert first_network_mount() == expected
