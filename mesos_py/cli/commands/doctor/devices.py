@@ -26,7 +26,7 @@ _RESTART: Final = "run `sudo systemctl restart mesos-py-agent` there, which keep
 def of_agent(agent: Agent, host: Host | Unknown) -> list[Verdict]:
     """Check the devices that the agent reports, and the GPUs that it does not know of."""
     name, devices = agent.record.agent_info.hostname, agent.record.devices
-    found = []
+    found: list[Verdict] = []
     if agent.record.state == "connected":
         found += (_unusable(name, each) for each in devices if each.problem)
     if isinstance(host, Unknown) or host.error:
