@@ -7,11 +7,11 @@ import grp
 import os
 import pwd
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from mesos_py.errors import Forbidden
+from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.security.logins.admission import EVERYONE, Admission
 from mesos_py.security.logins.names import checked_account
 from mesos_py.security.logins.vouching import Report
@@ -53,12 +53,38 @@ def report_changes(host: str, accounts: Iterable[Account], admission: Admission)
     return reports
 
 
+def members_of(groups: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
+    """Return the groups of each member that could log in, and the groups that do not exist.
+
+    A directory service may list only some of a group's members, or none.
+    """
+    ids, expired = _group_ids(groups), _expired()
+    names = [name for group in ids if group != EVERYONE for name in grp.getgrnam(group).gr_mem]
+    if ids:
+        # A group does not list the accounts whose primary group it is.
+        names += (
+            each.pw_name
+            for each in pwd.getpwall()
+            if each.pw_gid in ids.values() or (EVERYONE in ids and _is_personal(each))
+        )
+    members = {}
+    for name in dict.fromkeys(names):
+        with contextlib.suppress(KeyError, Forbidden, InvalidValue):
+            entry = pwd.getpwnam(name)
+            members[checked_account("account", entry.pw_name)] = _groups_of(entry, ids, expired)
+    return members, [each for each in groups if each not in ids]
+
+
 def _group_ids(names: Iterable[str]) -> dict[str, int]:
     found = {}
     for name in names:
         with contextlib.suppress(KeyError):
             found[name] = _EVERYONE_ID if name == EVERYONE else grp.getgrnam(name).gr_gid
     return found
+
+
+def _is_personal(entry: pwd.struct_passwd) -> bool:
+    return entry.pw_uid >= _FIRST_PERSONAL_UID and entry.pw_name != "nobody"
 
 
 def _expired() -> set[str]:
@@ -80,6 +106,6 @@ def _groups_of(entry: pwd.struct_passwd, ids: dict[str, int], expired: set[str])
         raise Forbidden(f"the account {entry.pw_name} has the shell {entry.pw_shell}")
     # Ask the database, because a process keeps the groups that it had when it started.
     own = os.getgrouplist(entry.pw_name, entry.pw_gid)
-    if entry.pw_uid >= _FIRST_PERSONAL_UID:
+    if _is_personal(entry):
         own.append(_EVERYONE_ID)
     return [name for name, gid in ids.items() if gid in own]
