@@ -106,7 +106,9 @@ def test_lab_grows_changes_hands_and_retires_its_first_server_while_a_job_runs(t
         install_with_pip(lab, archive, tmp_path)
         lab["gpu1"].sh("systemctl stop ssh")
         start_on_one_server(lab)
+        assert "127.0.1.1 gpu1\n" in lab["gpu1"].sh("cat /etc/hosts; echo .")
         lab.follow("install.md", "Add servers")
+        assert lab["gpu1"].sh("getent hosts gpu1").startswith("192.0.2.2 ")
         run = f"mesos-py run --detach --name train --host gpu2 '{TRAIN}'"
         lab.sh("ann", run, on="gpu1")
         until(lambda: "start" in lab.attempt("ann", "mesos-py logs train", on="gpu1").stdout)

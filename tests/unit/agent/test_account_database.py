@@ -113,3 +113,18 @@ async def test_search_that_hangs_ends_with_an_error(monkeypatch):
     hanging = search.AccountSearch(switch=True)
     hanging.argv = ["sleep", "infinity"]
     assert "did not answer" in (await hanging.find(AccountQuery(names=["ann"]))).error
+
+
+def test_everyone_means_the_personal_accounts_that_have_a_shell(monkeypatch):
+    rows = {"ann": (1000, "/bin/sh"), "postgres": (999, "/bin/sh"), "gone": (1001, "/bin/false")}
+    rows["nobody"] = (65534, "/bin/sh")
+    entries = [pwd.struct_passwd((n, "", u, 99, "", "/", s)) for n, (u, s) in rows.items()]
+    monkeypatch.setattr(pwd, "getpwall", lambda: entries)
+    monkeypatch.setattr(pwd, "getpwuid", {each.pw_uid: each for each in entries}.__getitem__)
+    monkeypatch.setattr(pwd, "getpwnam", {each.pw_name: each for each in entries}.__getitem__)
+    monkeypatch.setattr("os.getgrouplist", lambda _, gid: [gid])
+    admission = Admission(("h1",), {"*": "lab/{user}"})
+    assert database.report_login(1000, "k", admission) == Report("ann", ["*"], "k")
+    with pytest.raises(Forbidden, match="none of the admitted groups"):
+        database.report_login(999, "k", admission)
+    assert database.members_of(["*"]) == ({"ann": ["*"]}, [])

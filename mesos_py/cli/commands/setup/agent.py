@@ -79,7 +79,7 @@ def command(
         raise InvalidValue("--force", "true", "requires --undo")
     if undo:
         refuse_with_undo(join=join, set=assignments, name=name, address=address)
-    if address is not None and address not in own_name.addresses():
+    if address is not None and address not in (*own_name.addresses(), own_name.ALIAS):
         raise InvalidValue("--address", address, "is not an IPv4 address of this host")
     token = read_token(join, "agent")
     with host.changing(dry_run=dry_run):
@@ -169,8 +169,10 @@ def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s
         hint = "If it cannot connect, check that the masters' firewalls allow their gRPC port"
         agent.wait_until(port_file.exists, "register with a master", wait_s, hint)
     click.echo(f"The agent {name} is running and has registered.")
+    if address == own_name.ALIAS or configs.is_loopback(name):
+        return
     with contextlib.suppress(OSError):
-        if not configs.is_loopback(name) and configs.is_loopback(ip := socket.gethostbyname(name)):
+        if configs.is_loopback(ip := socket.gethostbyname(name)):
             print_warning(
                 f"{name} is {ip} on this host, so other hosts cannot reach a task that listens on "
                 "that name; put the host's real address in /etc/hosts"

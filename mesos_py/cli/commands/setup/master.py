@@ -15,6 +15,7 @@ import click
 import psutil
 
 from mesos_py.base.address import Address
+from mesos_py.cli.commands.setup import own_name
 from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host, require_visible
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
@@ -85,6 +86,7 @@ def command(
         token = _choose_token(master, given)
         old_ip = master.settings.get("advertise-ip")
         _configure(master, token, assignments)
+        own_name.refresh(host, token.master)
         detected_ip = _update_ip(master, token.master, old_ip)
         if token.zookeeper_ca:
             zookeeper.install(token, zookeeper_home)

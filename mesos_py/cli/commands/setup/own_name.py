@@ -17,8 +17,8 @@ from mesos_py.cli.commands.setup.host import Host
 from mesos_py.config.flags import print_warning
 from mesos_py.security.directory.configs import is_loopback
 
-_ALIAS: Final = "127.0.1.1"
-_NOTE: Final = f" # was {_ALIAS} before `mesos-py setup`"
+ALIAS: Final = "127.0.1.1"
+_NOTE: Final = f" # was {ALIAS} before `mesos-py setup`"
 
 
 def with_address(hosts: str, names: Sequence[str], address: str) -> str:
@@ -26,8 +26,8 @@ def with_address(hosts: str, names: Sequence[str], address: str) -> str:
     lines = hosts.split("\n")
     for index, line in enumerate(lines):
         old, *listed = line.partition("#")[0].lower().split() or [""]
-        if (old == _ALIAS or line.endswith(_NOTE)) and not set(names).isdisjoint(listed):
-            note = "" if address == _ALIAS else _NOTE
+        if (old == ALIAS or line.endswith(_NOTE)) and not set(names).isdisjoint(listed):
+            note = "" if address == ALIAS else _NOTE
             lines[index] = line.removesuffix(_NOTE).replace(old, address, 1) + note
     return "\n".join(lines)
 
@@ -44,9 +44,16 @@ def publish(host: Host, name: str, address: str | None, masters: Sequence[str]) 
         _rewrite(host, name, address)
 
 
+def refresh(host: Host, name: str) -> None:
+    """Correct a line that `publish` wrote, if the host's address has changed since."""
+    text = host.read(host.root / "etc/hosts").decode("latin-1")
+    if any(line.endswith(_NOTE) for line in text.split("\n")):
+        publish(host, name, None, ())
+
+
 def restore(host: Host, name: str) -> None:
     """Undo `publish`."""
-    _rewrite(host, name, _ALIAS)
+    _rewrite(host, name, ALIAS)
 
 
 def _rewrite(host: Host, name: str, address: str) -> None:
@@ -62,7 +69,7 @@ def _rewrite(host: Host, name: str, address: str) -> None:
                 file.truncate(file.write(new.encode("latin-1")))
         except OSError as error:
             print_warning(f"cannot change {path}: {error.strerror}")
-    if address != _ALIAS and "manage_etc_hosts" in old:
+    if address != ALIAS and "manage_etc_hosts" in old:
         print_warning(f"cloud-init resets {path} at boot; set its manage_etc_hosts to false")
 
 

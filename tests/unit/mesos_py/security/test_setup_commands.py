@@ -224,3 +224,25 @@ def test_default_pids_limit_grows_with_the_host(tmp_path, monkeypatch, cores, pi
 def test_agent_unit_lets_tasks_lock_memory():
     unit = (ROOT / "deploy/systemd/mesos-py-agent.service").read_text()
     assert "LimitMEMLOCK=infinity" in unit.splitlines()
+
+
+@pytest.mark.parametrize(
+    ("nvidia_smi", "assignments", "devices"),
+    [
+        ((0, "L4\n"), [], agent.NVIDIA_DEVICES),
+        ((0, "L4\n"), ["devices="], ""),
+        ((0, "L4\n"), ["resources=gpus:1"], None),
+        ((9, "no driver\n"), [], None),
+        ((127, ""), [], None),
+    ],
+)
+def test_gpus_are_offered_without_overriding_the_operator(
+    host, monkeypatch, capsys, nvidia_smi, assignments, devices
+):
+    configured = []
+    monkeypatch.setattr(agent, "_install", lambda daemon, *_: configured.append(daemon.settings))
+    host.nvidia_smi = nvidia_smi
+    options = (f"--set={each}" for each in assignments)
+    output = host.setup("agent", "--join=prod/agents.token", "--name=127.0.0.9", *options)
+    assert configured[0].get("devices") == devices
+    assert ("nvidia-smi fails" in output + capsys.readouterr().err) == (nvidia_smi[0] == 9)

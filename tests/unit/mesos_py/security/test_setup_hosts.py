@@ -1,11 +1,15 @@
 """The decisions and input checks of `setup hosts` and of the archive's build."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
-from mesos_py.cli.commands.setup.hosts import release
-from mesos_py.cli.commands.setup.hosts.facts import NVIDIA_DEVICES, Facts
+from mesos_py.cli.commands.setup.hosts import release, summary
+from mesos_py.cli.commands.setup.hosts.ssh import Local
+from mesos_py.errors import Unavailable
+from mesos_py.security.logins.admission import Admission
+from mesos_py.cli.commands.setup.hosts.facts import Facts
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
 from mesos_py.cli.commands.setup.own_name import with_address
 from mesos_py.cli.main import run
@@ -34,7 +38,7 @@ GOOD = {
         ("free_mb", "Avail\n10", "10 MB free"),
         ("time", "1", "by 999 s"),
         ("agent.manual", "/etc/mesos-py/agent.conf", "Move to setup"),
-        ("master.ca", "-BEGIN CERTIFICATE-\nabc\n-END", "another cluster"),
+        ("master.ca", "-BEGIN CERTIFICATE-\nabc\n-END", "keys are on no master"),
     ],
 )
 def test_unsuitable_host_is_reported_with_its_one_problem(name, value, text):
@@ -42,19 +46,49 @@ def test_unsuitable_host_is_reported_with_its_one_problem(name, value, text):
     assert text in problem
 
 
-@pytest.mark.parametrize(
-    ("facts", "given", "flags", "warns"),
-    [
-        ({}, [], [NVIDIA_DEVICES], False),
-        ({}, ["resources=gpus:1"], [NVIDIA_DEVICES], False),
-        ({}, ["devices="], [], False),
-        ({"gpus": "failed"}, [], [], True),
-        ({"agent.config": "[agent]\nhostname='a'"}, [], [], True),
-    ],
-)
-def test_gpus_are_offered_without_overriding_the_operator(facts, given, flags, warns):
-    found = Facts({"gpus": "L4\nL4", **facts})
-    assert (found.gpu_flags(given), bool(found.gpu_warning(given))) == (flags, warns)
+def test_host_of_another_cluster_is_refused_unless_it_gets_new_keys():
+    facts = Facts({**GOOD, "agent.ca": "-BEGIN CERTIFICATE-\nabc\n-END"})
+    (problem,) = facts.problems(RELEASE, "-BEGIN CERTIFICATE-\nxyz\n-END", 1000)
+    assert "belongs to another cluster" in problem
+    assert list(facts.problems(RELEASE, None, 1000)) == []
+
+
+def test_archive_is_newer_than_a_later_copy_of_the_same_version_from_pip():
+    copy = replace(RELEASE, build="pipabc", built_s=200)
+    assert copy.order < RELEASE.order < replace(copy, version="0.5.1").order
+
+
+def test_masters_list_has_no_personal_destinations_and_the_callers_own_survive(tmp_path):
+    (master := tmp_path / "master").mkdir()
+    own = Inventory(tmp_path)
+    own.hosts = {"a": Entry("ann@first", True, "r1"), "gone": Entry("gone", True, "r1")}
+    own.save_for_master(master)
+    theirs = Inventory(master)
+    assert theirs.hosts["a"] == Entry("a", True, "r1")
+    theirs.hosts = {"a": Entry("a", True, "r2"), "b": Entry("b", True, "r2")}
+    assert own.adopt([theirs])
+    assert own.hosts == {"a": Entry("ann@first", True, "r2"), "b": Entry("b", True, "r2")}
+
+
+def test_summary_states_the_limits_in_force_and_one_command_for_each_top_role():
+    groups = {"*": "lab/{user}", "guests": "lab/{user}", "vision": "cv/shared"}
+    roles = [{"name": "cv", "max_time_limit": 86400, "max_gpu_idle": 3600}]
+    text = summary.describe(Admission(["gpu1"], groups), roles, "gpu1")
+    assert "Time limit of the role lab: none." in text
+    assert "Time limit of the role cv/shared: at most 1d." in text
+    assert "Idle GPUs of the role cv/shared: go to waiting work after 1h." in text
+    assert re.findall(r"roles set (\S+)", text) == ["lab", "cv/shared"]
+    assert "No Unix account may use it yet" in summary.describe(Admission(), [], "gpu1")
+
+
+def test_stream_between_hosts_arrives_whole_and_a_failure_of_either_side_is_reported(tmp_path):
+    source, target, copy = Local("a", []), Local("b", []), tmp_path / "copy"
+    source.pipe_as_root("head -c 3000000 /dev/zero", target, f"cat >{copy}")
+    assert copy.read_bytes() == bytes(3_000_000)
+    with pytest.raises(Unavailable, match="on b: disk full"):
+        source.pipe_as_root("head -c 3000000 /dev/zero", target, "echo disk full; exit 1")
+    with pytest.raises(Unavailable, match="on a: unreadable"):
+        source.pipe_as_root("echo part; echo unreadable >&2; exit 1", target, "cat >/dev/null")
 
 
 def test_releases_are_ordered_by_version_before_build_time():
@@ -73,6 +107,7 @@ def test_releases_are_ordered_by_version_before_build_time():
         ("a --archive=good --set=port=1", "must be master.FLAG=VALUE"),
         ("a --archive=good --set=agent.prot=1", "'agent.prot': is not a flag"),
         ("a --forget", "is not in the cluster's list"),
+        ("a --new-keys --rollback", "excludes --rollback"),
         ("a --forget --rollback", "no option that changes hosts"),
     ],
 )

@@ -56,6 +56,7 @@ def set_up(
         with firewalls.advising(plan, inventory, connect):
             if failed := ", ".join(rollout.run(source)):
                 raise Unavailable(f"{failed} failed; fix the cause and repeat the command")
+            rollout.publish_masters(connect)
             admin.wait_for_agents(agents)
         if request.new_keys and (absent := " ".join(admin.absent_agents(agents))):
             raise Unavailable(

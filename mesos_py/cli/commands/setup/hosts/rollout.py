@@ -5,19 +5,21 @@ from __future__ import annotations
 import contextlib
 import datetime
 import tempfile
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
 import click
 
+from mesos_py.cli.commands.setup import own_name
 from mesos_py.cli.commands.setup.hosts import move, recovery, release
 from mesos_py.cli.commands.setup.hosts.admin import Admin
 from mesos_py.cli.commands.setup.hosts.facts import KINDS
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
 from mesos_py.cli.commands.setup.hosts.keys import Keys
 from mesos_py.cli.commands.setup.hosts.rollback import Rollback, undo_migration
-from mesos_py.cli.commands.setup.hosts.ssh import Local
+from mesos_py.cli.commands.setup.hosts.ssh import Connection, Local
 from mesos_py.cli.commands.setup.hosts.survey import Plan, Request, Target, report
 from mesos_py.config.flags import print_warning
 from mesos_py.errors import Refused, Unavailable
@@ -133,6 +135,22 @@ class Rollout:
                 failed.append(target.name)
         return failed
 
+    def publish_masters(self, connect: Callable[[str], Connection]) -> None:
+        """Map the name of a server that was alone until now to its real address on that server."""
+        names, recorded = {each.name for each in self._plan.targets}, self._inventory.hosts
+        for name in self._plan.master_ids.keys() & recorded.keys() - names:
+            if recorded[name].release != self._release.name:
+                continue
+            # `doctor` reports a master that is down.
+            with contextlib.suppress(Refused, Unavailable):
+                ssh = connect(recorded[name].ssh)
+                if recorded[name].is_agent and own_name.ALIAS in ssh.resolve(name):
+                    ssh.become_root()
+                    seen = self._plan.targets[0].ssh.resolve(name)
+                    own = sorted(seen.intersection(ssh.run("hostname", "-I").split()))
+                    options = [f"--address={each}" for each in own if "." in each][:1]
+                    ssh.run_as_root(self._release.program, "setup", "agent", *options)
+
     def _prepare_directory(self) -> ClusterDirectory:
         request, plan, recorded = self._request, self._plan, self._inventory.hosts
         if request.new_keys:
@@ -218,8 +236,11 @@ class Rollout:
             # The master gets the keys first, so that no failure leaves them only on this machine.
             self._keys.save(target.name, target.ssh)
         else:
-            options = [f"--address={target.address}"] if target.address else []
-            name = target.agent_name
+            name, address = target.agent_name, target.address
+            if len(self._inventory.hosts) == 1 and own_name.ALIAS in target.ssh.resolve(name):
+                # A lone workstation then keeps working when DHCP gives it another address.
+                address = own_name.ALIAS
+            options = [f"--address={address}"] if address else []
             options.append(f"--name={name}")
             if self._needs_agent_token(target):
                 # A recorded host that has lost its certificate was reinstalled.

@@ -31,9 +31,10 @@ def _policy(admission: Admission, roles: Mapping[str, Mapping[str, Any]]) -> Ite
     yield "  Waiting work starts by fair share. Only preemptible work is stopped for it."
     # The limits of a role apply to its subroles.
     parents = (
-        each.partition(USER)[0].rpartition("/")[0] or each for each in admission.groups.values()
+        each.partition(USER)[0].rpartition("/")[0] if USER in each else each
+        for each in admission.groups.values()
     )
-    names = [each for each in dict.fromkeys(parents) if USER not in each]
+    names = [each for each in dict.fromkeys(parents) if each]
     for name in names:
         limit, idle = (_inherited(roles, name, key) for key in ("max_time_limit", "max_gpu_idle"))
         default = _inherited(roles, name, "default_time_limit")
