@@ -95,6 +95,7 @@ class AgentDaemon:
             tasks = background.BackgroundTasks(stack, shutdown)
             background.monitor_health(tasks, base, parts, registration)
             background.govern(tasks, base, parts)
+            background.serve_logins(tasks, base, parts)
             state = parts.core.state
             reboots.recognize_host(state, base.work_dir, machine)
             tasks.run(

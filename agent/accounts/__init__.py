@@ -1,1 +1,1 @@
-"""The part of a login host's agent that vouches for Unix accounts."""
+"""The part of an agent through which Unix accounts and their tasks log in."""

@@ -32,6 +32,14 @@ def report_login(uid: int, key: str, admission: Admission) -> Report:
     return Report(entry.pw_name, groups, key)
 
 
+def is_user(uid: int, name: str) -> bool:
+    """Return whether an account has this user ID."""
+    try:
+        return pwd.getpwnam(name).pw_uid == uid
+    except KeyError:
+        return False
+
+
 def report_changes(host: str, accounts: Iterable[Account], admission: Admission) -> list[Report]:
     """Describe the changes to the accounts that this host watches, or that no host watches."""
     ids, expired, reports = _group_ids(admission.groups), _expired(), []

@@ -1,6 +1,6 @@
 """Serve logins on a Unix socket, for as long as the policy has login hosts.
 
-An agent that is not a login host listens too, only to tell its users where they can log in.
+A login host serves every process of an account. Other agents serve only the account's tasks.
 """
 
 from __future__ import annotations
@@ -11,17 +11,20 @@ import contextlib
 import os
 import socket
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Final
 
-from agent.accounts import database
+from agent.accounts import database, work
+from agent.core.state.agent_state import AgentState
 from mesos_py.base.address import Address
-from mesos_py.errors import InvalidValue, MasterUnreachable, MesosPyError, Unavailable
+from mesos_py.errors import Forbidden, InvalidValue, MasterUnreachable, MesosPyError, Unavailable
 from mesos_py.security.joining import client as masters_client
 from mesos_py.security.logins import client, vouching
 from mesos_py.security.logins.admission import Admission
+from mesos_py.security.logins.names import account_of
 from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.security.tls import certificates
 from mesos_py.telemetry import logs
@@ -40,13 +43,21 @@ class LoginService:
     """The logins of one agent. `masters` returns the HTTP addresses of the masters."""
 
     def __init__(
-        self, path: Path, keeper: PolicyKeeper, masters: Callable[[], Sequence[Address]]
+        self,
+        path: Path,
+        keeper: PolicyKeeper,
+        masters: Callable[[], Sequence[Address]],
+        state: AgentState,
+        *,
+        has_cgroups: bool,
     ) -> None:
         assert keeper.guard.tls is not None
         self._path = path
         self._keeper = keeper
         self._tls = keeper.guard.tls
         self._masters = masters
+        self._state = state
+        self._has_cgroups = has_cgroups
         self._leader: Address | None = None
         self._server: asyncio.Server | None = None
         # A slow directory server must not occupy the threads that launch tasks.
@@ -117,16 +128,16 @@ class LoginService:
         for report in database.report_changes(
             host, self._keeper.revision.accounts, self._admission
         ):
-            self._send(report)
+            self._send(vouching.PATH, report.encode())
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         peer = writer.get_extra_info("socket")
         packed = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-        _, uid, _ = _CREDENTIALS.unpack(packed)
+        pid, uid, _ = _CREDENTIALS.unpack(packed)
         self._waiting[uid] += 1
         with contextlib.closing(writer):
             try:
-                answer = await self._answer(uid, reader)
+                answer = await self._answer(pid, uid, reader)
             except OSError as error:
                 answer = {"unavailable": str(error) or "the request timed out"}
             except Unavailable as error:
@@ -138,7 +149,7 @@ class LoginService:
                 self._waiting[uid] -= 1
             writer.write(client.encode_answer(answer))
 
-    async def _answer(self, uid: int, reader: asyncio.StreamReader) -> object:
+    async def _answer(self, pid: int, uid: int, reader: asyncio.StreamReader) -> object:
         if self._waiting[uid] > _MAX_WAITING_PER_USER:
             raise Unavailable(f"{_MAX_WAITING_PER_USER} of your logins are already waiting")
         key = b""
@@ -147,24 +158,45 @@ class LoginService:
                 key += more
         if not 0 < len(key) <= client.MAX_KEY_BYTES:
             raise InvalidValue("key", len(key), f"must be 1 to {client.MAX_KEY_BYTES} bytes")
-        if self._host is None:
-            why = (
-                f"it is not a login host; use {' or '.join(self._admission.hosts[:5])}, or ask "
-                "the operator to add it with `mesos-py security admit --login-host`"
-            )
-            return {"refused": why}
+        pem = key.decode(errors="replace")
+        if self._host is not None:
+            log_in = partial(self._log_in, uid, pem)
+        else:
+            # Copy the owners here, because other threads must not read the agent's state.
+            containers = self._state.containers.items()
+            owners = {name: each.framework.info.principal for name, each in containers}
+            log_in = partial(self._log_in_task, pid, uid, pem, self._state.agent_id, owners)
         async with asyncio.timeout(_TIMEOUT_S), self._turns[uid]:
-            return await asyncio.wrap_future(self._threads.submit(self._log_in, uid, key))
+            return await asyncio.wrap_future(self._threads.submit(log_in))
 
-    def _log_in(self, uid: int, key: bytes) -> object:
-        return self._send(database.report_login(uid, key.decode(errors="replace"), self._admission))
+    def _log_in(self, uid: int, key: str) -> object:
+        return self._send(vouching.PATH, database.report_login(uid, key, self._admission).encode())
 
-    def _send(self, report: vouching.Report) -> object:
-        context, body, failures = self._tls.current.client_context, report.encode(), []
+    def _log_in_task(
+        self, pid: int, uid: int, key: str, agent_id: str, owners: Mapping[str, str]
+    ) -> object:
+        owner = work.owner_of(pid, owners, has_cgroups=self._has_cgroups)
+        if owner is None:
+            hosts = " or ".join(self._admission.hosts[:5])
+            raise Forbidden(
+                "it is not a login host, so mesos-py works here only inside your shells and "
+                f"tasks; use {hosts}, or name one in `mesos-py login HOST`"
+            )
+        if (account := account_of(owner)) is None:
+            raise Forbidden(
+                f"this task belongs to the issued identity {owner!r}, not to a Unix account; "
+                "set MESOS_PY_IDENTITY to a directory with that identity"
+            )
+        if not database.is_user(uid, account):
+            raise Forbidden(f"this task belongs to {owner}, so only the user {account} can log in")
+        return self._send(vouching.WORK_PATH, vouching.WorkRequest(account, agent_id, key).encode())
+
+    def _send(self, path: str, body: bytes) -> object:
+        context, failures = self._tls.current.client_context, []
         # Start with the last leader, because a master whose host is down costs a whole timeout.
         for master in sorted(self._masters(), key=lambda each: each != self._leader):
             try:
-                answer = masters_client.post([master], context, vouching.PATH, body, dict)
+                answer = masters_client.post([master], context, path, body, dict)
             except MasterUnreachable as error:
                 failures.append(error.message)
             else:

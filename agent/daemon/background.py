@@ -1,7 +1,7 @@
 """The last phase of agent start-up, which starts the background loops.
 
-The loops check the host's health, divide CPU time and process IDs among containers, keep the
-connection to the master, and sample resource usage.
+The loops check the host's health, divide CPU time and process IDs among containers, serve logins,
+keep the connection to the master, and sample resource usage.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Coroutine, Sequence
+from functools import partial
 
+from agent import security
 from agent.core.state.gpu_state import Reading
 from agent.daemon.confinement import usable_capacity
 from agent.daemon.foundation import Foundation
@@ -94,6 +96,21 @@ def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
     governor = Governor(parts.core.state, parts.shell, weights, flags.cgroups_pids_limit or 0)
     governor.count(base.metrics)
     tasks.run_essential("governor", governor.run())
+
+
+def serve_logins(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
+    """Start serving the logins of Unix accounts, if the agent has joined with a token."""
+    flags = base.flags
+    if not flags.renew_from:
+        return
+    from agent.accounts.service import LoginService
+
+    masters = partial(security.master_http_addresses, flags, base.masters)
+    has_cgroups = "cgroups" in flags.isolation
+    service = LoginService(
+        flags.login_socket, base.policy, masters, parts.core.state, has_cgroups=has_cgroups
+    )
+    tasks.run(service.run())
 
 
 def connect_to_master(tasks: BackgroundTasks, flags: AgentFlags, parts: Components) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 from agent import security
@@ -101,11 +100,6 @@ async def acquire(
     guard.start()
     if renewal is not None:
         stack.callback(asyncio.create_task(renewal.run(guard)).cancel)
-        from agent.accounts.service import LoginService
-
-        addresses = partial(security.master_http_addresses, flags, masters)
-        service = LoginService(flags.login_socket, policy, addresses)
-        stack.callback(asyncio.create_task(service.run()).cancel)
     signer = None
     if flags.authenticate_http_executors or guard.is_owner_only or flags.jwt_secret_key is not None:
         # `load_key` may create the key file, so it must run after the work directory is locked.

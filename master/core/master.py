@@ -59,7 +59,7 @@ from master.core.roles import (
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Agent, Task
-from master.core.tasks import kills, leftovers
+from master.core.tasks import account_work, kills, leftovers
 from master.core.transactions import earmarks, watch
 from mesos_py.allocation import Allocator
 from mesos_py.base.clock import Now
@@ -452,6 +452,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "revoke": revocation.on_deadline,
     "loan": loans.on_timer,
     "leftovers": leftovers.review,
+    "account-work": account_work.review,
     "holders": holder_warnings.review,
     "calendar": reservations.review,
     "usage": past_usage.sample,

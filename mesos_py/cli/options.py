@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 MASTER_VARIABLE: Final = master_address.MASTER_VARIABLE
 DEFAULT_TIMEOUT: Final = "10s"
+_SANDBOX_IN_IMAGE: Final = "/mnt/mesos/sandbox"
 
 
 if TYPE_CHECKING:
@@ -205,8 +206,13 @@ def naming_the_default(master: str | None) -> Iterator[None]:
     except MasterUnreachable as error:
         if master:
             raise
+        hint = "If your cluster has Unix logins, run `mesos-py login USER@LOGIN_HOST`"
+        if os.environ.get("MESOS_SANDBOX") == _SANDBOX_IN_IMAGE:
+            hint = (
+                "A task with an image has no Unix login; use a task without an image, or set "
+                "MESOS_PY_IDENTITY to a directory with an issued identity"
+            )
         raise MasterUnreachable(
-            f"{error.message} (the default address; use --master or set {MASTER_VARIABLE}). "
-            "If your cluster has Unix logins, run `mesos-py login USER@LOGIN_HOST`",
+            f"{error.message} (the default address; use --master or set {MASTER_VARIABLE}). {hint}",
             **error.fields,
         ) from error

@@ -31,6 +31,8 @@ class PeerCertificate(NamedTuple):
     serial: int
     expires_s: float
     path: tuple[PathEntry, ...] = ()
+    # See `Login.workplace`.
+    workplace: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,7 @@ class Authenticator:
                 expires_s=expires_s,
                 path=certificate.path,
                 account=account_of(certificate.common_name),
+                workplace=certificate.workplace,
             )
         if (reason := self.why_invalid(login, now_s)) is not None:
             raise Unauthenticated(reason, principal=login.principal)
@@ -129,9 +132,10 @@ class Authenticator:
         """Return why an open stream must end, or None if it may go on.
 
         Like an SSH session, the stream of a Unix account outlasts its short-lived certificate.
-        Otherwise the expiry would end shells and attached work every day.
+        Otherwise the expiry would end shells and attached work every day. A stream that an
+        account's work has opened does so only while the account has work on that agent.
         """
-        if login.account is not None:
+        if login.account is not None and self.admission.is_present(login.account, login.workplace):
             login = login._replace(expires_s=float("inf"))
         return self.why_invalid(login, now_s)
 

@@ -39,6 +39,8 @@ class Login(NamedTuple):
     scope: int | None = None
     # The Unix account that the client certificate names, even on a route that needs no login.
     account: str | None = None
+    # If the certificate is for the account's work on one agent, the ID of that agent.
+    workplace: str = ""
 
 
 ANONYMOUS: Final = Login()

@@ -26,7 +26,7 @@ from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 from mesos_py.v1 import maintenance_pb2 as mesos__py_dot_v1_dot_maintenance__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/registry.proto\x12\x14mesos_py.v1.registry\x1a\x17mesos_py/v1/types.proto\x1a\x1dmesos_py/v1/maintenance.proto\"\xd8\x01\n\x05\x41gent\x12$\n\x04info\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.AgentInfo\x12/\n\x10unreachable_time\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12(\n\tgone_time\x18\x03 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x13\n\x0b\x64\x65\x61\x63tivated\x18\x04 \x01(\x08\x12*\n\ndrain_info\x18\x05 \x01(\x0b\x32\x16.mesos_py.v1.DrainInfo\x12\r\n\x05owner\x18\x06 \x01(\t\"\x82\x01\n\x05Owner\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12$\n\x05since\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x11\n\x04user\x18\x03 \x01(\tH\x00\x88\x01\x01\x12$\n\x05\x65nded\x18\x04 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfoB\x07\n\x05_user\"\x8f\x02\n\tPastUsage\x12#\n\x04time\x18\x01 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x36\n\x07\x65ntries\x18\x02 \x03(\x0b\x32%.mesos_py.v1.registry.PastUsage.Entry\x1a\xa4\x01\n\x05\x45ntry\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12K\n\x0bthousandths\x18\x03 \x03(\x0b\x32\x36.mesos_py.v1.registry.PastUsage.Entry.ThousandthsEntry\x1a\x32\n\x10ThousandthsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\xc6\x01\n\x06Places\x12\x33\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\".mesos_py.v1.registry.Places.Entry\x1a\x86\x01\n\x05\x45ntry\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x0c\n\x04need\x18\x03 \x01(\t\x12\x11\n\tbooked_at\x18\x04 \x01(\x01\x12\x13\n\x0bis_promised\x18\x05 \x01(\x08\x12\x11\n\tagent_ids\x18\x06 \x03(\t\x12\x10\n\x08lends_at\x18\x07 \x01(\x01\"\xcb\x02\n\x07\x43luster\x12\n\n\x02id\x18\x01 \x01(\t\x12&\n\x07\x63reated\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x31\n\x05terms\x18\x03 \x03(\x0b\x32\".mesos_py.v1.registry.Cluster.Term\x12\x11\n\tsuspicion\x18\x04 \x01(\t\x12\x12\n\nformer_ids\x18\x05 \x03(\t\x12\x16\n\x0erestoration_id\x18\x06 \x01(\t\x12\x31\n\x06rewind\x18\x07 \x01(\x0b\x32!.mesos_py.v1.registry.Restoration\x12\x13\n\x0brewind_mark\x18\x08 \x01(\x04\x12\x15\n\rawaits_agents\x18\t \x01(\x08\x12\x16\n\x0esole_dissenter\x18\n \x01(\t\x1a#\n\x04Term\x12\r\n\x05\x66irst\x18\x01 \x01(\x04\x12\x0c\n\x04last\x18\x02 \x01(\x04\",\n\x08Position\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0c\n\x04mark\x18\x02 \x01(\x04\"\x9c\x01\n\x0bRestoration\x12\n\n\x02id\x18\x01 \x01(\t\x12*\n\x0b\x62\x61\x63kup_time\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12+\n\x0crestore_time\x18\x03 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x13\n\x0bresume_runs\x18\x04 \x01(\x08\x12\x13\n\x0bnew_cluster\x18\x05 \x01(\x08\"\x18\n\x06Weight\x12\x0e\n\x06weight\x18\x01 \x01(\x01\"/\n\x04Role\x12\'\n\x06policy\x18\x01 \x01(\x0b\x32\x17.mesos_py.v1.RolePolicy\"n\n\x0bMaintenance\x12\x33\n\x08schedule\x18\x01 \x01(\x0b\x32!.mesos_py.v1.maintenance.Schedule\x12*\n\x08machines\x18\x02 \x03(\x0b\x32\x18.mesos_py.v1.MachineInfo\"p\n\x04Head\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\r\n\x05\x63laim\x18\x03 \x01(\x0c\x12\x13\n\x0btransaction\x18\x04 \x01(\x04\x12\x0f\n\x07\x62uckets\x18\x05 \x01(\r\x12\x14\n\x0clacks_policy\x18\x06 \x01(\x08\"F\n\x06\x42ucket\x12\r\n\x05\x62\x65gin\x18\x01 \x01(\t\x12-\n\x07records\x18\x02 \x03(\x0b\x32\x1c.mesos_py.v1.registry.Record\"$\n\x06Record\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1amesos_py/v1/registry.proto\x12\x14mesos_py.v1.registry\x1a\x17mesos_py/v1/types.proto\x1a\x1dmesos_py/v1/maintenance.proto\"\xd8\x01\n\x05\x41gent\x12$\n\x04info\x18\x01 \x01(\x0b\x32\x16.mesos_py.v1.AgentInfo\x12/\n\x10unreachable_time\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12(\n\tgone_time\x18\x03 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x13\n\x0b\x64\x65\x61\x63tivated\x18\x04 \x01(\x08\x12*\n\ndrain_info\x18\x05 \x01(\x0b\x32\x16.mesos_py.v1.DrainInfo\x12\r\n\x05owner\x18\x06 \x01(\t\"\x82\x01\n\x05Owner\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12$\n\x05since\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x11\n\x04user\x18\x03 \x01(\tH\x00\x88\x01\x01\x12$\n\x05\x65nded\x18\x04 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfoB\x07\n\x05_user\"\x95\x01\n\x0b\x41\x63\x63ountWork\x12\x36\n\x05tasks\x18\x01 \x03(\x0b\x32\'.mesos_py.v1.registry.AccountWork.Entry\x1aN\n\x05\x45ntry\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x63\x63ount\x18\x03 \x01(\t\x12\r\n\x05until\x18\x04 \x01(\x01\"\x8f\x02\n\tPastUsage\x12#\n\x04time\x18\x01 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x36\n\x07\x65ntries\x18\x02 \x03(\x0b\x32%.mesos_py.v1.registry.PastUsage.Entry\x1a\xa4\x01\n\x05\x45ntry\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12K\n\x0bthousandths\x18\x03 \x03(\x0b\x32\x36.mesos_py.v1.registry.PastUsage.Entry.ThousandthsEntry\x1a\x32\n\x10ThousandthsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\xc6\x01\n\x06Places\x12\x33\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\".mesos_py.v1.registry.Places.Entry\x1a\x86\x01\n\x05\x45ntry\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x0c\n\x04need\x18\x03 \x01(\t\x12\x11\n\tbooked_at\x18\x04 \x01(\x01\x12\x13\n\x0bis_promised\x18\x05 \x01(\x08\x12\x11\n\tagent_ids\x18\x06 \x03(\t\x12\x10\n\x08lends_at\x18\x07 \x01(\x01\"\xcb\x02\n\x07\x43luster\x12\n\n\x02id\x18\x01 \x01(\t\x12&\n\x07\x63reated\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x31\n\x05terms\x18\x03 \x03(\x0b\x32\".mesos_py.v1.registry.Cluster.Term\x12\x11\n\tsuspicion\x18\x04 \x01(\t\x12\x12\n\nformer_ids\x18\x05 \x03(\t\x12\x16\n\x0erestoration_id\x18\x06 \x01(\t\x12\x31\n\x06rewind\x18\x07 \x01(\x0b\x32!.mesos_py.v1.registry.Restoration\x12\x13\n\x0brewind_mark\x18\x08 \x01(\x04\x12\x15\n\rawaits_agents\x18\t \x01(\x08\x12\x16\n\x0esole_dissenter\x18\n \x01(\t\x1a#\n\x04Term\x12\r\n\x05\x66irst\x18\x01 \x01(\x04\x12\x0c\n\x04last\x18\x02 \x01(\x04\",\n\x08Position\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0c\n\x04mark\x18\x02 \x01(\x04\"\x9c\x01\n\x0bRestoration\x12\n\n\x02id\x18\x01 \x01(\t\x12*\n\x0b\x62\x61\x63kup_time\x18\x02 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12+\n\x0crestore_time\x18\x03 \x01(\x0b\x32\x15.mesos_py.v1.TimeInfo\x12\x13\n\x0bresume_runs\x18\x04 \x01(\x08\x12\x13\n\x0bnew_cluster\x18\x05 \x01(\x08\"\x18\n\x06Weight\x12\x0e\n\x06weight\x18\x01 \x01(\x01\"/\n\x04Role\x12\'\n\x06policy\x18\x01 \x01(\x0b\x32\x17.mesos_py.v1.RolePolicy\"n\n\x0bMaintenance\x12\x33\n\x08schedule\x18\x01 \x01(\x0b\x32!.mesos_py.v1.maintenance.Schedule\x12*\n\x08machines\x18\x02 \x03(\x0b\x32\x18.mesos_py.v1.MachineInfo\"p\n\x04Head\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\r\n\x05\x63laim\x18\x03 \x01(\x0c\x12\x13\n\x0btransaction\x18\x04 \x01(\x04\x12\x0f\n\x07\x62uckets\x18\x05 \x01(\r\x12\x14\n\x0clacks_policy\x18\x06 \x01(\x08\"F\n\x06\x42ucket\x12\r\n\x05\x62\x65gin\x18\x01 \x01(\t\x12-\n\x07records\x18\x02 \x03(\x0b\x32\x1c.mesos_py.v1.registry.Record\"$\n\x06Record\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,34 +39,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_AGENT']._serialized_end=325
   _globals['_OWNER']._serialized_start=328
   _globals['_OWNER']._serialized_end=458
-  _globals['_PASTUSAGE']._serialized_start=461
-  _globals['_PASTUSAGE']._serialized_end=732
-  _globals['_PASTUSAGE_ENTRY']._serialized_start=568
-  _globals['_PASTUSAGE_ENTRY']._serialized_end=732
-  _globals['_PASTUSAGE_ENTRY_THOUSANDTHSENTRY']._serialized_start=682
-  _globals['_PASTUSAGE_ENTRY_THOUSANDTHSENTRY']._serialized_end=732
-  _globals['_PLACES']._serialized_start=735
-  _globals['_PLACES']._serialized_end=933
-  _globals['_PLACES_ENTRY']._serialized_start=799
-  _globals['_PLACES_ENTRY']._serialized_end=933
-  _globals['_CLUSTER']._serialized_start=936
-  _globals['_CLUSTER']._serialized_end=1267
-  _globals['_CLUSTER_TERM']._serialized_start=1232
-  _globals['_CLUSTER_TERM']._serialized_end=1267
-  _globals['_POSITION']._serialized_start=1269
-  _globals['_POSITION']._serialized_end=1313
-  _globals['_RESTORATION']._serialized_start=1316
-  _globals['_RESTORATION']._serialized_end=1472
-  _globals['_WEIGHT']._serialized_start=1474
-  _globals['_WEIGHT']._serialized_end=1498
-  _globals['_ROLE']._serialized_start=1500
-  _globals['_ROLE']._serialized_end=1547
-  _globals['_MAINTENANCE']._serialized_start=1549
-  _globals['_MAINTENANCE']._serialized_end=1659
-  _globals['_HEAD']._serialized_start=1661
-  _globals['_HEAD']._serialized_end=1773
-  _globals['_BUCKET']._serialized_start=1775
-  _globals['_BUCKET']._serialized_end=1845
-  _globals['_RECORD']._serialized_start=1847
-  _globals['_RECORD']._serialized_end=1883
+  _globals['_ACCOUNTWORK']._serialized_start=461
+  _globals['_ACCOUNTWORK']._serialized_end=610
+  _globals['_ACCOUNTWORK_ENTRY']._serialized_start=532
+  _globals['_ACCOUNTWORK_ENTRY']._serialized_end=610
+  _globals['_PASTUSAGE']._serialized_start=613
+  _globals['_PASTUSAGE']._serialized_end=884
+  _globals['_PASTUSAGE_ENTRY']._serialized_start=720
+  _globals['_PASTUSAGE_ENTRY']._serialized_end=884
+  _globals['_PASTUSAGE_ENTRY_THOUSANDTHSENTRY']._serialized_start=834
+  _globals['_PASTUSAGE_ENTRY_THOUSANDTHSENTRY']._serialized_end=884
+  _globals['_PLACES']._serialized_start=887
+  _globals['_PLACES']._serialized_end=1085
+  _globals['_PLACES_ENTRY']._serialized_start=951
+  _globals['_PLACES_ENTRY']._serialized_end=1085
+  _globals['_CLUSTER']._serialized_start=1088
+  _globals['_CLUSTER']._serialized_end=1419
+  _globals['_CLUSTER_TERM']._serialized_start=1384
+  _globals['_CLUSTER_TERM']._serialized_end=1419
+  _globals['_POSITION']._serialized_start=1421
+  _globals['_POSITION']._serialized_end=1465
+  _globals['_RESTORATION']._serialized_start=1468
+  _globals['_RESTORATION']._serialized_end=1624
+  _globals['_WEIGHT']._serialized_start=1626
+  _globals['_WEIGHT']._serialized_end=1650
+  _globals['_ROLE']._serialized_start=1652
+  _globals['_ROLE']._serialized_end=1699
+  _globals['_MAINTENANCE']._serialized_start=1701
+  _globals['_MAINTENANCE']._serialized_end=1811
+  _globals['_HEAD']._serialized_start=1813
+  _globals['_HEAD']._serialized_end=1925
+  _globals['_BUCKET']._serialized_start=1927
+  _globals['_BUCKET']._serialized_end=1997
+  _globals['_RECORD']._serialized_start=1999
+  _globals['_RECORD']._serialized_end=2035
 # @@protoc_insertion_point(module_scope)

@@ -112,6 +112,55 @@ class Owner(_message.Message):
 Global___Owner: _TypeAlias = Owner  # noqa: Y015
 
 @_typing.final
+class AccountWork(_message.Message):
+    """Record `account-work/AGENT_ID`: the tasks that a leader has launched there for Unix accounts."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Entry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        ACCOUNT_FIELD_NUMBER: _builtins.int
+        UNTIL_FIELD_NUMBER: _builtins.int
+        framework_id: _builtins.str
+        task_id: _builtins.str
+        account: _builtins.str
+        until: _builtins.float
+        """The Unix time until which the task may log in. Infinite unless the task was killed."""
+        def __init__(
+            self,
+            *,
+            framework_id: _builtins.str = ...,
+            task_id: _builtins.str = ...,
+            account: _builtins.str = ...,
+            until: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "framework_id", b"framework_id", "task_id", b"task_id", "until", b"until"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TASKS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___AccountWork.Entry]: ...
+    def __init__(
+        self,
+        *,
+        tasks: _abc.Iterable[Global___AccountWork.Entry] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["tasks", b"tasks"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AccountWork: _TypeAlias = AccountWork  # noqa: Y015
+
+@_typing.final
 class PastUsage(_message.Message):
     """Record `past-usage`: the means of `--usage-half-life`."""
 

@@ -105,6 +105,7 @@ class Account(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     HOST_FIELD_NUMBER: _builtins.int
+    WORKPLACES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     host: _builtins.str
     """The login host that reported the groups, and watches them for changes."""
@@ -112,16 +113,21 @@ class Account(_message.Message):
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Its admitted groups. A removed account has none."""
 
+    @_builtins.property
+    def workplaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the agents on which the account's work has logged in, and still runs."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         groups: _abc.Iterable[_builtins.str] | None = ...,
         host: _builtins.str = ...,
+        workplaces: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "host", b"host", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "host", b"host", "name", b"name", "workplaces", b"workplaces"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cache, partial
+from typing import Final
 
 from master.api.operator.durable_changes import DurableChanges
 from master.api.runtime.shell import Shell
 from master.core import security_policy
+from master.core.agents import registry_record
 from master.core.state.registry import MAX_RECORD_BYTES, too_large
+from master.core.tasks import account_work
 from mesos_py.errors import Conflict, MesosPyError, Unavailable
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard
@@ -22,6 +25,9 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import security_pb2 as sec
 
 log = logs.get("master.security")
+
+# How often to look for workplaces without work. Each change of them is a new policy revision.
+_WORKPLACE_CHECK_S: Final = 30.0
 
 
 class SecurityPolicyCalls:
@@ -39,6 +45,7 @@ class SecurityPolicyCalls:
         self._ended = False
         # The digest of each policy file (ACLs, tokens, CRL) at the time this master was elected.
         self._standby_files: dict[str, str] = {}
+        self._workplace_check: asyncio.TimerHandle | None = None
 
     def start(self, keeper: PolicyKeeper, *, reset: bool = False, elected: bool = False) -> None:
         """Enforce the stored policy or, with `reset`, replace it with this master's policy files.
@@ -73,12 +80,15 @@ class SecurityPolicyCalls:
                 self._store(revision, lambda: None)
         keeper.on_change = self._on_change
         self._on_change()
+        self._schedule_workplace_check()
 
     def end(self) -> None:
         """Stop applying edits of the policy files when this master stops leading. Idempotent."""
         if not self._ended:
             self._ended = True
             self._keeper.on_change = lambda: None
+            if self._workplace_check is not None:
+                self._workplace_check.cancel()
             self._idle.set()
 
     def get(self, caller: Caller) -> op.Response:
@@ -117,23 +127,52 @@ class SecurityPolicyCalls:
 
     async def record_account(self, report: vouching.Report, caller: Caller) -> None:
         """Store what a login host reports about an account. Raises MesosPyError."""
+        known = await self._settled_accounts()
+        if (accounts := vouching.accept(caller, report, known)) == known:
+            return
+        await self._changes.done(partial(self._store_accounts, accounts))
+        caller.record("update_account", object=report.user, groups=list(report.groups))
+        if not report.groups:
+            log.warning("account removed; `doctor` lists its running work", account=report.user)
+
+    async def record_work(self, request: vouching.WorkRequest, caller: Caller) -> None:
+        """Check and store that an account's work logs in on an agent. Raises MesosPyError."""
+        known = await self._settled_accounts()
+        record = registry_record.record_of(self._cluster, request.agent_id)
+        owner = "" if record is None else record.owner
+        present = account_work.accounts_on(self._cluster, request.agent_id, self._shell.now())
+        if (accounts := vouching.accept_work(caller, request, known, owner, present)) != known:
+            await self._changes.done(partial(self._store_accounts, accounts))
+
+    def _schedule_workplace_check(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._workplace_check = loop.call_later(_WORKPLACE_CHECK_S, self._check_workplaces)
+
+    def _check_workplaces(self) -> None:
+        """Tell all daemons where an account's work has ended, so that they close its streams."""
+        self._schedule_workplace_check()
+        known = list(self._keeper.revision.accounts)
+        accounts_on = cache(partial(account_work.accounts_on, self._cluster, now=self._shell.now()))
+        accounts = vouching.without_ended_work(known, accounts_on)
+        if accounts != known and self._idle.is_set():
+            self._store_accounts(accounts, lambda: None)
+
+    async def _settled_accounts(self) -> list[sec.Account]:
+        """Return the accounts once no revision is being stored. Raises Unavailable."""
         await self._changes.confirm_lease()
         while not self._idle.is_set():
             await self._idle.wait()
-        keeper = self._keeper
-        if self._ended or not keeper.enabled:
+        if self._ended or not self._keeper.enabled:
             raise Unavailable("this master is not the leader")
-        accounts = vouching.accept(caller, report, keeper.revision.accounts)
-        if accounts == list(keeper.revision.accounts):
-            return
+        return list(self._keeper.revision.accounts)
+
+    def _store_accounts(self, accounts: Sequence[sec.Account], done: Callable[[], None]) -> None:
+        keeper = self._keeper
         text = keeper.text if keeper.revision.version else keeper.guard.files.text
         revision = self._revise(text, keeper.revision.author, accounts)
         if keeper.revision.version:
             revision.applied.CopyFrom(keeper.revision.applied)
-        await self._changes.done(partial(self._store, revision))
-        caller.record("update_account", object=report.user, groups=list(report.groups))
-        if not report.groups:
-            log.warning("account removed; `doctor` lists its running work", account=report.user)
+        self._store(revision, done)
 
     def _summary(self) -> sec.Summary:
         summary = sec.Summary(leader=self._keeper.status)

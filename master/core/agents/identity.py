@@ -28,7 +28,7 @@ from typing import Final
 from master.core.agents import liveness, recovery, registry_record
 from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
-from master.core.state.registry import AGENT, CLUSTER, PAST_USAGE, PLACES, RESTORATION
+from master.core.state.registry import ACCOUNT_WORK, AGENT, CLUSTER, PAST_USAGE, PLACES, RESTORATION
 from mesos_py.base.clock import Now
 from mesos_py.base.cluster_ids import are_copies
 from mesos_py.errors import Unavailable, shortened
@@ -103,7 +103,8 @@ def _add_term(record: reg.Cluster, now: Now) -> None:
 
 def _on_write(c: Cluster, keys: Collection[str], now: Now) -> None:
     if ("mark", "") not in c.timers and any(
-        key not in (CLUSTER, PAST_USAGE, PLACES) for key in keys
+        key not in (CLUSTER, PAST_USAGE, PLACES) and not key.startswith(ACCOUNT_WORK)
+        for key in keys
     ):
         c.timers.set(("mark", ""), now.monotonic_s + MARK_S)
 

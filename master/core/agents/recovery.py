@@ -22,6 +22,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.machines import Machines
 from master.core.state.records import ExpectedAgent, Recovery
 from master.core.state.registry import (
+    ACCOUNT_WORK,
     AGENT,
     CALENDAR,
     CLUSTER,
@@ -36,6 +37,7 @@ from master.core.state.registry import (
     SECURITY_POLICY,
     WEIGHT,
 )
+from master.core.tasks import account_work
 from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id, check_role
@@ -91,6 +93,7 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
     _restore_policies(c)
     _restore_agents(c, found, now)
     c.owners.restore(now)
+    account_work.recover(c, now)
     places.recover(c, now)
     pause_offers(c, now)
 
@@ -112,6 +115,8 @@ def _read(key: str, value: bytes) -> reg.Agent | None:
         read_role(role, reg.Role.FromString(value))
     elif key.startswith(FRAMEWORK_OWNER):
         reg.Owner.FromString(value)
+    elif key.startswith(ACCOUNT_WORK):
+        reg.AccountWork.FromString(value)
     elif key.startswith(PLAN):
         if key != f"{PLAN}{Revision.FromString(value).version}":
             raise InvalidValue("key", key, "does not match the version of the plan")

@@ -17,6 +17,7 @@ from master.core.state.records import (
     extras_of,
     time_limit_s,
 )
+from master.core.tasks import account_work
 from master.core.validation import group_checks, volume_checks
 from master.core.validation.task_checks import check_chargeable, check_task, executor_resources
 from mesos_py.base.clock import Now
@@ -369,6 +370,7 @@ def _record_tasks(c: Cluster, plan: LaunchPlan) -> None:
         agent.tasks.add((framework.framework_id, task_id))
         if task.extras is not None and len(framework.task_users) < _MAX_TASK_USERS:
             framework.task_users.add(framework.user_of(task))
+    account_work.add(c, framework, agent.agent_id, list(plan.tasks.values()))
     if framework.caller.policy.audit is not None:
         tasks = {task_id: framework.user_of(task) for task_id, task in plan.tasks.items()}
         _audit(plan, "launch", role=plan.role, tasks=tasks)

@@ -23,6 +23,7 @@ from master.core.state.past_usage import UsageMeans
 from master.core.state.places import Places
 from master.core.state.plans import Plans
 from master.core.state.records import (
+    AccountTask,
     Admission,
     Agent,
     Executor,
@@ -197,6 +198,8 @@ class Cluster:
         self.ledger = TenantLedger(self.frameworks, self.offers, self.agents)
         # Agent ID -> unreachable (framework ID, task ID); keeps mass re-registration fast.
         self.unreachable_on: dict[str, set[tuple[str, str]]] = {}
+        # By agent ID, and then by framework ID and task ID.
+        self.account_work: dict[str, dict[tuple[str, str], AccountTask]] = {}
         self.completed_frameworks: OrderedDict[str, Framework] = OrderedDict()
         # Why recent offers ended, for error messages on late use.
         self.ended_offers: OrderedDict[str, str] = OrderedDict()
@@ -218,9 +221,8 @@ class Cluster:
         self.calendar = self.latest_calendar = Calendar()
         self.windows, self.places = Windows(), Places()
         self.past_usage = UsageMeans(half_s) if (half_s := options.usage_half_life_s) else None
-        self.inverse = InverseOfferState()
-        self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
-        self.revocations, self.plans = Revocations(), Plans()
+        self.inverse, self.needs = InverseOfferState(), NeedsState()
+        self.revocations, self.plans, self.guarantees = Revocations(), Plans(), GuaranteeThrottle()
         self.security, self.service_table = PolicyDistribution(), ServiceTable()
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
@@ -583,6 +585,9 @@ class Cluster:
             agent.tasks.discard((task.framework_id, task.task_id))
             if agent.drain is not None:
                 self.schedule_drain_check(task.agent_id, now)
+        work = self.account_work.get(task.agent_id)
+        if work is not None and work.pop((task.framework_id, task.task_id), None) is not None:
+            self.timers.set(("account-work", task.agent_id), now.monotonic_s)
         if task.ended_wall_s is None:
             task.ended_wall_s = task.released_wall_s or now.wall_s
         framework.completed_tasks.append(task)

@@ -226,6 +226,18 @@ def extras_of(info: pb.TaskInfo | pb.Task, user: str) -> pb.Task | None:
     return extras if extras.ByteSize() else None
 
 
+class AccountTask:
+    """A task that a leader has launched for a Unix account; see `tasks.account_work`."""
+
+    def __init__(
+        self, account: str, grace_s: float = math.inf, until_wall_s: float = math.inf
+    ) -> None:
+        self.account = account
+        # Both are infinite until the task is killed: its grace period, and the resulting deadline.
+        self.grace_s = grace_s
+        self.until_wall_s = until_wall_s
+
+
 @dataclass(slots=True)
 class Executor:
     """A custom executor; its own resources are charged once."""

@@ -50,6 +50,9 @@ def send_kill(c: Cluster, task: Task, policy: pb.KillPolicy | None) -> None:
         policy.grace_period.nanoseconds = int(limit_s * 1e9)
     is_long = task.kill_grace_s > c.options.revocation_kill_grace_s
     task.has_long_grace = is_long and not was_terminating
+    work = c.account_work.get(task.agent_id)
+    if work is not None and (entry := work.get((task.framework_id, task.task_id))) is not None:
+        entry.grace_s = min(entry.grace_s, task.kill_grace_s)
     agent = c.agents.get(task.agent_id)
     if agent is None:
         return

@@ -159,11 +159,15 @@ class Authorizer:
         return self.permissive
 
 
-def with_accounts(authorizer: Authorizer, accounts: Mapping[str, Sequence[str]]) -> Authorizer:
+def with_accounts(
+    authorizer: Authorizer,
+    accounts: Mapping[str, Sequence[str]],
+    workplaces: Mapping[str, Sequence[str]] | None = None,
+) -> Authorizer:
     """Return a copy of an authorizer that knows the groups of the accounts that have logged in."""
     return Authorizer(
         authorizer.rules,
         permissive=authorizer.permissive,
         public_queue=authorizer.public_queue,
-        admission=replace(authorizer.admission, accounts=accounts),
+        admission=replace(authorizer.admission, accounts=accounts, workplaces=workplaces or {}),
     )

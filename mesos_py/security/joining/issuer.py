@@ -87,11 +87,17 @@ class Issuer:
         return certificates.pem_of(leaf) + certificates.pem_of(own)
 
     def sign_account(
-        self, key: ec.EllipticCurvePublicKey, name: str, lifetime: datetime.timedelta
+        self,
+        key: ec.EllipticCurvePublicKey,
+        name: str,
+        lifetime: datetime.timedelta,
+        workplace: str = "",
     ) -> bytes:
-        """Issue a Unix account's client certificate like `sign`."""
+        """Issue a Unix account's client certificate like `sign`; see `Login.workplace`."""
         own = self._usable_certificate()
-        leaf = certificates.certify(self.pair, key, PREFIX + name, (), self.now, lifetime)
+        leaf = certificates.certify(
+            self.pair, key, PREFIX + name, (), self.now, lifetime, workplace=workplace
+        )
         return certificates.pem_of(leaf) + certificates.pem_of(own)
 
     def _usable_certificate(self) -> x509.Certificate:

@@ -8,4 +8,8 @@ makes a key     passes on the            asks the kernel for the          record
 
 The certificate proves only the account's name. The account's rights follow from its groups, which
 the leader sends to all daemons with the security policy.
+
+A task uses the same socket on any agent. An agent that is not a login host cannot vouch for an
+account. It only names the account whose task is asking, and the leader signs for a few minutes if
+it has launched work of that account there.
 """

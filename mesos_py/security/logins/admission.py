@@ -18,6 +18,8 @@ KEY: Final = "logins"
 # In a role, this text stands for the account's name.
 USER: Final = "{user}"
 LIFETIME_S: Final = 86400
+# The longest lifetime of a certificate for work on an agent that is not a login host.
+WORK_LIFETIME_S: Final = 300
 MIN_LIFETIME_S: Final = 10
 MAX_LIFETIME_S: Final = 7 * 86400
 MAX_ACCOUNTS: Final = 1000
@@ -39,6 +41,8 @@ class Admission:
     lifetime_s: int = LIFETIME_S
     # The groups of each account, as a login host last reported them.
     accounts: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    # For each account, the IDs of the agents on which its work has logged in, and still runs.
+    workplaces: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     def host_of(self, principal: str | None) -> str | None:
         """Return the login host whose agent has this principal, or None."""
@@ -74,6 +78,14 @@ class Admission:
         except Forbidden as error:
             return error.message
         return None
+
+    def lifetime_at(self, workplace: str) -> int:
+        """Return the lifetime of a certificate for an agent's tasks or, for "", a login host."""
+        return min(self.lifetime_s, WORK_LIFETIME_S) if workplace else self.lifetime_s
+
+    def is_present(self, name: str, workplace: str) -> bool:
+        """Return whether an account still has work on the agent `workplace`, or that is ""."""
+        return not workplace or workplace in self.workplaces.get(name, ())
 
     def grants_of(self, name: str | None) -> grants.Grants:
         """Return an account's rights, which are those of a tenant, or none if it has no access."""

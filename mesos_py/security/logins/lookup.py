@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from mesos_py.base.address import Address, parse_address
 from mesos_py.base.master_address import MASTER_VARIABLE
 from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable
 from mesos_py.security.identity_files import DEFAULTS_FILE, LOGIN_FILE
 from mesos_py.security.known_masters import KnownMasters
 
@@ -29,22 +29,51 @@ CREDENTIAL_VARIABLES: Final = frozenset(
     f"MESOS_PY_{name}"
     for name in ("IDENTITY", "CA_FILE", "CERT_FILE", "KEY_FILE", "TOKEN", "CREDENTIAL_FILE")
 )
+_TASK_VARIABLES: Final = ("MESOS_AGENT_ID", "MESOS_FRAMEWORK_ID")
 # The --master of the running command, if it was given one.
 _named: Final[list[str]] = []
 
 
 def socket_of(environ: Mapping[str, str]) -> Path:
-    """Return the path of the socket on which a login host's agent listens."""
+    """Return the path of the socket on which this host's agent serves logins."""
     return Path(environ.get(SOCKET_VARIABLE) or SOCKET)
+
+
+def is_in_task(environ: Mapping[str, str]) -> bool:
+    """Return whether an environment is that of a task."""
+    return all(map(environ.get, _TASK_VARIABLES))
 
 
 def directory_of(environ: Mapping[str, str], *, over_ssh: bool) -> Path:
     """Return the directory of the user's login over SSH, or of the login on this host."""
+    if is_in_task(environ) and not over_ssh:
+        return _task_directory(environ)
     # Unlike Path.home, this does not raise for a user ID without an account.
     home = os.path.expanduser("~/.local/state")  # noqa: PTH111
     # The login hosts of two clusters may share the home directory.
     name = "login" if over_ssh else f"login-{socket.gethostname()}"
     return Path(environ.get(STATE_VARIABLE) or home, "mesos-py", name)
+
+
+def _task_directory(environ: Mapping[str, str]) -> Path:
+    """Return the directory of a task's login, which ends with the task's temporary files.
+
+    In the home directory, other work of the same Unix user would pick the login up. A task can
+    choose a shared TMPDIR, so the name differs for each agent and owner.
+    """
+    import hashlib
+
+    ids = "/".join(environ[each] for each in _TASK_VARIABLES)
+    name = f"mesos-py-login-{hashlib.sha256(os.fsencode(ids)).hexdigest()[:16]}"
+    directory = Path(environ.get("TMPDIR") or "/tmp", name)
+    try:
+        directory.mkdir(0o700, parents=True, exist_ok=True)
+        why = "" if directory.lstat().st_uid == os.getuid() else "it belongs to another user"
+    except OSError as error:
+        why = str(error.strerror)
+    if why:
+        raise Unavailable(f"cannot store the login in {directory}: {why}; set TMPDIR elsewhere")
+    return directory
 
 
 @functools.cache
@@ -73,11 +102,26 @@ def find(environ: Mapping[str, str], master: str | None = None) -> StoredLogin |
     """
     if any(map(environ.get, (*CREDENTIAL_VARIABLES, "LIBPROCESS_SSL_ENABLED"))):
         return None
-    directory, path = directory_of(environ, over_ssh=True), socket_of(environ)
-    if not os.path.lexists(directory / LOGIN_FILE):
-        if not os.path.lexists(path) or os.geteuid() == 0:
-            return None
-        directory = directory_of(environ, over_ssh=False)
+    path, over_ssh = socket_of(environ), directory_of(environ, over_ssh=True)
+    has_agent = os.path.lexists(path) and os.geteuid() != 0
+    has_ssh_login = os.path.lexists(over_ssh / LOGIN_FILE)
+    # A task prefers its agent, because it may see an SSH login in a shared home directory that it
+    # cannot renew.
+    if has_agent and (is_in_task(environ) or not has_ssh_login):
+        try:
+            login = _current(directory_of(environ, over_ssh=False), path, environ, master)
+        except Refused, Unavailable:
+            if not has_ssh_login:
+                raise
+        else:
+            if login is not None:
+                return login
+    return _current(over_ssh, path, environ, master) if has_ssh_login else None
+
+
+def _current(
+    directory: Path, path: Path, environ: Mapping[str, str], master: str | None
+) -> StoredLogin | None:
     login = stored(directory, path)
     if master := master or "".join(_named[-1:]) or environ.get(MASTER_VARIABLE):
         if not os.path.lexists(directory / LOGIN_FILE):

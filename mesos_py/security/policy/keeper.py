@@ -113,7 +113,8 @@ class PolicyKeeper:
             text = contents.unpack(revision)
             rules = contents.parse(text, self.guard.files.parse_revocations)
             accounts = {each.name: tuple(each.groups) for each in revision.accounts}
-            rules = rules._replace(authorizer=with_accounts(rules.authorizer, accounts))
+            places = {each.name: tuple(each.workplaces) for each in revision.accounts}
+            rules = rules._replace(authorizer=with_accounts(rules.authorizer, accounts, places))
         files, before = self.guard.files.text.digests, self.text.digests
         for name, digest in text.digests.items():
             if not self.revision.version or digest != before[name]:

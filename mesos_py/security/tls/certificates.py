@@ -127,11 +127,15 @@ def certify(
     now: datetime.datetime,
     lifetime: datetime.timedelta,
     membership: int | None = None,
+    *,
+    workplace: str = "",
 ) -> x509.Certificate:
     """Issue a certificate like `issue`, but for an existing key."""
     subject, usages = _name(principal), [ExtendedKeyUsageOID.CLIENT_AUTH]
     if membership is not None:
         subject = _name(principal, x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{membership:x}"))
+    elif workplace:
+        subject = _name(principal, x509.NameAttribute(NameOID.LOCALITY_NAME, workplace))
     builder = _builder(subject, key, now, lifetime)
     if hosts:
         usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
@@ -278,6 +282,14 @@ def membership_of(certificate: x509.Certificate) -> int | None:
         return None
     found = certificate.subject.get_attributes_for_oid(NameOID.SERIAL_NUMBER)
     return int(found[0].value, 16) if found else None
+
+
+def workplace_of(certificate: x509.Certificate) -> str:
+    """Return the ID of the agent for whose tasks an account's certificate was issued, or ""."""
+    if not is_daemon_issuer(certificate.issuer):
+        return ""
+    found = certificate.subject.get_attributes_for_oid(NameOID.LOCALITY_NAME)
+    return str(found[0].value) if found else ""
 
 
 def lifetime_of(certificate: x509.Certificate) -> datetime.timedelta:

@@ -108,10 +108,11 @@ class TrustStore:
                 entries = (_entry_of(path[0]), *map(_entry_of_authority, path[1:]))
                 principal = certificates.principal_of(chain[0])
                 serial = certificates.membership_of(chain[0]) or entries[0].serial
+                workplace = certificates.workplace_of(chain[0])
                 _require_within_issuer_rights(principal, path)
         except (ValueError, x509.InvalidVersion, x509.DuplicateExtension) as error:
             raise Unauthenticated(f"the client certificate cannot be parsed: {error}") from None
-        return PeerCertificate(principal, serial, expiry_s(path), entries)
+        return PeerCertificate(principal, serial, expiry_s(path), entries, workplace)
 
 
 def _entry_of(certificate: x509.Certificate) -> PathEntry:

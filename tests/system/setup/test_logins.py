@@ -37,12 +37,21 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
         assert "root cannot" in refusal(lab, "ops", "ssh gpu1 sudo mesos-py login")
         assert "not a Unix group" in refusal(lab, "ops", "mesos-py setup hosts --admit labb")
 
-        # A step needs no login, but a nested submission does.
+        # gpu2 is not a login host, so only the tasks of an account can log in there.
         lab.sh("bob", "for host in gpu1 gpu2; do ssh $host mesos-py slurm install bin; done")
         nested = "PATH=~/bin:$PATH; cd /; srun -w gpu2 sh -c "
         nested += "'srun --overlap whoami; sbatch --wrap true' </dev/null"
-        done = lab.attempt("bob", nested, on="gpu1")
-        assert (done.stdout, "not a login host; use gpu1" in done.stderr) == ("bob\n", True)
+        assert lab.sh("bob", nested, on="gpu1").startswith("bob\nSubmitted batch job")
+        lab.sh("bob", "mesos-py shell --detach --name dev --host gpu2; mesos-py ssh setup")
+        assert lab.sh("bob", "ssh dev.mesos mesos-py run whoami") == "bob"
+        assert "only inside your shells" in refusal(lab, "bob", "ssh gpu2 mesos-py queue")
+        issued = "mesos-py --identity mesos-py-cluster/admin run --host gpu2 --user bob"
+        assert "identity 'admin'" in refusal(lab, "ops", f"{issued} -- mesos-py queue")
+        lab["gpu1"].sh("systemctl restart mesos-py-master")
+        lab["gpu2"].sh("systemctl restart mesos-py-agent")
+        inside = "mesos-py exec dev -- sh -c 'mesos-py logout; mesos-py queue'"
+        until(lambda: "@bob" in lab.attempt("bob", inside).stdout)
+        lab.sh("bob", "mesos-py job cancel dev")
         lab["gpu1"].sh("systemctl stop mesos-py-agent")
         assert "gpu2" in lab.sh("bob", "ssh gpu1 mesos-py agents")
         lab["gpu1"].sh("systemctl start mesos-py-agent")

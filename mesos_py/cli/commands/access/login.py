@@ -36,7 +36,7 @@ def login(destination: str | None, master: str | None, *, stdio: bool) -> None:
 
     The command runs your own ssh, so HOST may be an alias from ~/.ssh/config. The private key stays
     on this machine. Later commands renew the certificate in the same way, unless ssh would prompt.
-    On a login host itself, commands log in automatically.
+    On a login host, and inside your shells and tasks, commands log in automatically.
     """
     path = lookup.socket_of(os.environ)
     if stdio:
@@ -85,7 +85,7 @@ def logout() -> None:
     Examples:
       mesos-py logout
 
-    On a login host, the next command logs in again with a new key.
+    On a login host or inside a task, the next command logs in again with a new key.
     """
     places = (lookup.directory_of(os.environ, over_ssh=each) for each in (True, False))
     found = [each for each in places if each.exists()]
