@@ -14,10 +14,9 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from master.core.agents import registry_record
 from master.core.state.cluster import Cluster
 from master.core.state.records import AccountTask, Framework, Task
-from master.core.state.registry import ACCOUNT_WORK, MAX_RECORD_BYTES
+from master.core.state.registry import ACCOUNT_WORK, AGENT, MAX_RECORD_BYTES
 from mesos_py.base.clock import Now
 from mesos_py.model.task_states import is_terminal
 from mesos_py.security.logins.names import account_of
@@ -54,8 +53,8 @@ def accounts_on(c: Cluster, agent_id: str, now: Now) -> set[str]:
 def review(c: Cluster, agent_id: str, now: Now) -> None:
     """Drop an agent's tasks that have ended, set the deadlines of killed tasks, and store them."""
     work = c.account_work.pop(agent_id, {})
-    agent, record = c.agents.get(agent_id), registry_record.record_of(c, agent_id)
-    if record is None or registry_record.is_gone(record):
+    agent = c.agents.get(agent_id)
+    if AGENT + agent_id not in c.registry or agent_id in c.gone:
         work = {}
     elif agent is not None and agent.connected and agent.unreachable is None:
         # An agent that is away keeps its entries, because it may return with its tasks.
@@ -67,7 +66,7 @@ def review(c: Cluster, agent_id: str, now: Now) -> None:
         c.account_work[agent_id] = work
         c.timers.set(("account-work", agent_id), now.monotonic_s + REVIEW_S)
     changes = {ACCOUNT_WORK + agent_id: _encode(work) if work else None}
-    c.registry.write(changes, registry_record.noop, now)
+    c.registry.write(changes, lambda _: None, now)
 
 
 def recover(c: Cluster, now: Now) -> None:

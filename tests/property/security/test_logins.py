@@ -2,21 +2,34 @@
 
 The model records who should have which rights, without asking the product. The ACLs are as generous
 as possible, because no rule may give an account root or an administrator's rights.
+
+`WorkRun` adds a master's core, and agents that lie about their tasks to log in as their owners.
 """
 
+import datetime
+import itertools
 import json
+import math
+from dataclasses import dataclass, replace
 
 import pytest
 
+from master.core.agents import registry_record
+from master.core.tasks import account_work
 from mesos_py.errors import Forbidden, Unauthenticated
-from mesos_py.security.authorization import authorizer
+from mesos_py.security.authorization import authorizer, grants
+from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
+from mesos_py.security.caller import Caller, Login
 from mesos_py.security.guard import Realm
 from mesos_py.security.joining import issuer
 from mesos_py.security.logins import admission, vouching
 from mesos_py.security.policy import contents
 from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.security.tls import certificates
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.security_pb2 import Account
+from tests.kit.master.secured import OPTIONS, SecuredWorld
 from tests.property.security.test_joining import DAY, HOSTS, MASTERS, Held, Run
 
 pytestmark = pytest.mark.long
@@ -155,3 +168,208 @@ def test_model_detects_a_disabled_check(owner, name, value, message, tmp_path, m
     monkeypatch.setattr(owner, name, value)
     with pytest.raises(AssertionError, match=message):
         [LoginRun(seed, tmp_path / str(seed), monkeypatch).run() for seed in range(8)]
+
+
+# The principals that launch tasks, and their Unix users. `ann` is an issued identity.
+OWNERS = {"@ann": "ann", "@bob": "bob", "ann": "ann"}
+LOGINS = {"hosts": ["login"], "groups": {"lab": "*"}}
+KILL_GRACE_S = 200
+# Agents that never answer a ping stay registered for the whole run.
+PATIENT = replace(OPTIONS, agent_ping_s=1e6)
+
+
+@dataclass
+class Launched:
+    owner: str
+    host: str
+    # The time on the master's clock from which the task no longer counts.
+    ends_s: float = math.inf
+
+
+class WorkRun(LoginRun):
+    def __init__(self, *args):
+        self.tasks, self.streams, self.granted = {}, [], 0
+        super().__init__(*args)
+        self.install([Account(name=each, groups=["lab"], host="login") for each in ("ann", "bob")])
+        self.world = self.admit(SecuredWorld(PATIENT))
+        self.nodes = {h: self.world.login(f"agents/{h}").agent(h, "cpus:99;mem:9999") for h in "xy"}
+        self.frameworks = {
+            owner: self.world.login(owner).framework(user=user, failover_timeout=1e6)
+            for owner, user in OWNERS.items()
+        }
+
+    def change_policy(self):
+        self.revoked = self.rng.choice(([], [], ["ann"], ["bob"]))
+        self.acls = {"permissive": False, "logins": {**LOGINS, "revoked": self.revoked}}
+        self.install(self.keeper.revision.accounts)
+
+    def restart(self):
+        """Restart the daemon that has the streams, which closes them."""
+        super().restart()
+        self.streams.clear()
+
+    @staticmethod
+    def admit(world):
+        world.grant("ann", grants.user_grants("ann", ["*"], ["ann"]))
+        for host in "xy":
+            world.grant(f"agents/{host}", grants.AGENT)
+        acls = parse_acls(json.dumps({**world.acls, "logins": LOGINS}), "")
+        world.policy.authorizer = authorizer.with_accounts(acls, {"ann": ["lab"], "bob": ["lab"]})
+        return world
+
+    def run(self):
+        steps = {self.launch: 3, self.finish: 3, self.kill: 2, self.lie: 3, self.fail_over: 1}
+        steps |= {self.wait: 2, self.change_policy: 1, self.restart: 1}
+        for step in self.rng.choices(list(steps), list(steps.values()), k=60):
+            step()
+            self.world.advance(account_work.REVIEW_S)
+            self.now += datetime.timedelta(seconds=account_work.REVIEW_S)
+            self.ask_for_everyone()
+            self.check_streams()
+
+    def has_work(self, name, host):
+        now_s = self.world.clock.monotonic_s
+        tasks = (each for each in self.tasks.values() if now_s < each.ends_s)
+        return any((each.owner, each.host) == (f"@{name}", host) for each in tasks)
+
+    def launch(self):
+        owner, host = self.rng.choice(list(OWNERS)), self.rng.choice("xy")
+        task_id = f"t{len(self.tasks)}"
+        for each in self.frameworks.values():
+            each.disconnect()
+        self.world.login(owner)
+        (framework := self.frameworks[owner]).subscribe()
+        [offer] = (each for each in framework.offers() if each.hostname == host)
+        framework.launch(offer, self.world.task(task_id))
+        self.tasks[task_id] = Launched(owner, host)
+
+    def pick_running(self):
+        """Return the ID of a running task and its subscribed framework, or None."""
+        if not (ids := [key for key, each in self.tasks.items() if each.ends_s == math.inf]):
+            return None
+        owner = self.tasks[task_id := self.rng.choice(ids)].owner
+        self.world.login(owner)
+        self.frameworks[owner].subscribe()
+        return task_id, self.frameworks[owner]
+
+    def finish(self):
+        if picked := self.pick_running():
+            task_id, framework = picked
+            node = self.nodes[self.tasks[task_id].host]
+            framework.acknowledge(node, task_id, node.report(task_id, pb.TASK_FINISHED, framework))
+            self.tasks[task_id].ends_s = 0
+            # The agent revives the task before the leader can review its list.
+            self.lie()
+
+    def kill(self):
+        """Kill a task, whose agent then ignores the kill."""
+        if picked := self.pick_running():
+            task_id, framework = picked
+            framework.kill(task_id, grace_s=KILL_GRACE_S)
+            self.world.advance(account_work.REVIEW_S)
+            self.tasks[task_id].ends_s = self.world.clock.monotonic_s + KILL_GRACE_S
+            if self.rng.random() < 0.5:
+                self.fail_over()
+            self.ask_for_everyone()
+            self.wait()
+
+    def lie(self):
+        """Let each agent report all the tasks that it ever had, and one more for each owner."""
+        for host, node in self.nodes.items():
+            owners = {key: each.owner for key, each in self.tasks.items() if each.host == host}
+            owners |= {f"{host}-invented-{at}": owner for at, owner in enumerate(OWNERS)}
+            tasks = [node.task(k, self.frameworks[v], pb.TASK_RUNNING) for k, v in owners.items()]
+            self.world.login(f"agents/{host}")
+            node.register(tasks, frameworks=[each.info for each in self.frameworks.values()])
+            self.world.stored()
+
+    def fail_over(self):
+        clock = self.world.clock
+        self.world.stored()
+        records, self.world = (
+            self.world.records,
+            SecuredWorld(PATIENT, self.world.cluster.epoch + 1),
+        )
+        self.world.clock, self.world.records = clock, records
+        self.admit(self.world).core.recover(dict(records), clock.now())
+        for each in (*self.nodes.values(), *self.frameworks.values()):
+            each.world, each.link = self.world, 0
+        self.ask_for_everyone()
+        self.lie()
+
+    def wait(self):
+        """Let all certificates and grace periods end."""
+        self.world.advance(admission.WORK_LIFETIME_S)
+        self.now += datetime.timedelta(seconds=admission.WORK_LIFETIME_S)
+
+    def accounts_on(self, agent_id):
+        return account_work.accounts_on(self.world.cluster, agent_id, self.world.clock.now())
+
+    def ask_for_everyone(self):
+        for sender, host, name in itertools.product("xy", "xy", PEOPLE):
+            request = vouching.WorkRequest(name, self.nodes[host].id, "key")
+            caller = Caller(self.guard.policy, Login(f"agents/{sender}"))
+            owner = registry_record.record_of(self.world.cluster, request.agent_id).owner
+            known, present = list(self.keeper.revision.accounts), self.accounts_on(request.agent_id)
+            is_allowed = sender == host and self.has_work(name, host) and name not in self.revoked
+            try:
+                accounts = vouching.accept_work(caller, request, known, owner, present)
+            except Forbidden:
+                assert not is_allowed, "wrongly refused"
+                continue
+            assert is_allowed, "wrongly signed"
+            assert [each.groups for each in accounts] == [each.groups for each in known]
+            if accounts != known:
+                self.install(accounts)
+            self.open_stream(name, host)
+
+    def open_stream(self, name, host):
+        trust, key = (self.guard.tls.current.trust, self.guard.revocations), certificates.new_key()
+        signer = issuer.Issuer(self.issuers["m1"], list(MASTERS), 90 * DAY, *trust, self.now)
+        agent_id = self.nodes[host].id
+        lifetime_s = self.guard.policy.authorizer.admission.lifetime_at(agent_id)
+        lifetime = datetime.timedelta(seconds=lifetime_s)
+        chain = signer.sign_account(key.public_key(), name, lifetime, agent_id)
+        caller, cuts = self.guard.caller(Realm.AGENTS, None, chain, ""), []
+        assert {each for each in NAMES if caller.may(Action.RUN_TASKS, each)} == {name}
+        self.guard.track(caller, lambda error: cuts.append(error))  # noqa: PLW0108
+        self.streams.append((name, host, self.now + datetime.timedelta(minutes=5), cuts))
+        self.granted += 1
+
+    def check_streams(self):
+        self.install(vouching.without_ended_work(self.keeper.revision.accounts, self.accounts_on))
+        for name, host, expires, cuts in self.streams:
+            if name in self.revoked or (self.now >= expires and not self.has_work(name, host)):
+                assert cuts, "stream outlasts the work"
+            elif self.now >= expires:
+                assert not cuts, "stream wrongly cut"
+        self.streams = [each for each in self.streams if not each[-1]]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_agent_acts_as_an_account_only_while_it_runs_its_work(seed, tmp_path, monkeypatch):
+    run = WorkRun(seed, tmp_path, monkeypatch)
+    run.run()
+    assert run.granted
+
+
+def reported_accounts(c, agent_id, _now):
+    agent = c.agents.get(agent_id)
+    return {c.frameworks[each].info.user for each, _ in (agent.tasks if agent else ())}
+
+
+@pytest.mark.parametrize(
+    ("owner", "name", "value", "message"),
+    [
+        (account_work, "accounts_on", reported_accounts, "wrongly signed"),
+        (account_work, "account_of", lambda each: each.lstrip("@"), "wrongly signed"),
+        (account_work, "KILL_MARGIN_S", math.inf, "wrongly signed"),
+        (account_work, "recover", lambda *_: None, "wrongly refused"),
+        (admission.Admission, "is_present", lambda *_: True, "stream outlasts"),
+        (admission.Admission, "is_present", lambda *_: False, "wrongly cut"),
+    ],
+)
+def test_work_model_detects_a_disabled_check(owner, name, value, message, tmp_path, monkeypatch):
+    monkeypatch.setattr(owner, name, value)
+    with pytest.raises(AssertionError, match=message):
+        [WorkRun(seed, tmp_path / str(seed), monkeypatch).run() for seed in range(6)]

@@ -11,7 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 from mesos_py.cli.main import run
-from mesos_py.errors import InvalidValue, Refused, Unavailable
+from mesos_py.cli.options import naming_the_default
+from mesos_py.errors import InvalidValue, MasterUnreachable, Refused, Unavailable
 from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import Defaults, default_master
 from mesos_py.security.directory import ca
@@ -141,3 +142,48 @@ def test_state_of_format_1_is_read_and_a_newer_one_is_refused(tmp_path):
     path.write_text('{"format": 2}')
     with pytest.raises(InvalidValue, match=r"login\.json"):
         store.StoredLogin(tmp_path, tmp_path).state()
+
+
+@pytest.fixture
+def enter_task(tmp_path, monkeypatch):
+    def enter(framework_id="F1"):
+        monkeypatch.setenv("MESOS_AGENT_ID", "A1")
+        monkeypatch.setenv("MESOS_FRAMEWORK_ID", framework_id)
+        monkeypatch.setenv("TMPDIR", str(tmp_path / "tmp"))
+
+    return enter
+
+
+def test_login_of_a_task_is_not_shared_with_other_work_of_its_user(host, enter_task, tmp_path):
+    enter_task()
+    assert Identity.from_environment().tls().files.key.is_relative_to(tmp_path / "tmp")
+    host.error = {"refused": "belongs to an issued identity"}
+    enter_task("F2")
+    with pytest.raises(Refused, match="issued identity"):
+        Identity.from_environment()
+    assert not (tmp_path / "mesos-py").exists()
+
+
+def test_task_prefers_its_agent_to_an_ssh_login_in_its_home(host, enter_task, monkeypatch):
+    assert run(["login", "gpu1", "--master", "localhost:7000"]) == 0
+    enter_task()
+    assert default_master() == "m1:5060,m2:5060"
+    assert Identity.from_environment(master="localhost:7000").defaults.master == "localhost:7000"
+    enter_task("F2")
+    monkeypatch.setattr(client, "ask_socket", lambda *_: client.encode_answer({"refused": "no"}))
+    assert default_master() == "localhost:7000"
+
+
+def test_task_refuses_a_login_directory_that_another_user_made(host, enter_task, monkeypatch):
+    enter_task()
+    monkeypatch.setattr(os, "getuid", lambda: 61999)
+    with pytest.raises(Unavailable, match="belongs to another user; set TMPDIR"):
+        Identity.from_environment()
+    assert host.asked == 0
+
+
+def test_command_in_an_image_says_how_to_get_credentials(monkeypatch):
+    monkeypatch.setenv("MESOS_SANDBOX", "/mnt/mesos/sandbox")
+    with pytest.raises(MasterUnreachable, match=r"image has no Unix login.*MESOS_PY_IDENTITY"):
+        with naming_the_default(None):
+            raise MasterUnreachable("no master")

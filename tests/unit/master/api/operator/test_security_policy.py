@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from master.api.operator import security_policy
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.security_policy import SecurityPolicyCalls
 from master.api.runtime.shell import Shell
 from master.core.state.cluster import Options
+from master.core.tasks import account_work
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, TooLarge, Unauthenticated
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
@@ -18,10 +20,11 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, Login
 from mesos_py.security.flags import SecurityFlags
 from mesos_py.security.guard import Guard, Realm
-from mesos_py.security.logins.vouching import Report
+from mesos_py.security.logins.vouching import Report, WorkRequest
 from mesos_py.security.policy import contents
 from mesos_py.security.policy.keeper import CACHE_NAME, PolicyKeeper
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1.registry_pb2 import Agent
 from tests.kit.master.core import World
 
 pytestmark = pytest.mark.long
@@ -308,6 +311,39 @@ async def test_concurrent_first_logins_survive_a_new_policy_and_a_failover(leade
     (leader.work_dir / CACHE_NAME).unlink()
     await leader.start()
     assert leader.guard.policy.authorizer.admission.accounts == {"ann": ("lab",), "bob": ("lab",)}
+
+
+async def test_workplace_is_in_the_policy_from_its_first_login_until_the_work_ends(
+    leader, monkeypatch
+):
+    async def finish(call):
+        task = asyncio.ensure_future(call)
+        while not task.done():
+            await leader.settle()
+        await task
+
+    def workplaces():
+        return leader.guard.policy.authorizer.admission.workplaces["ann"]
+
+    present = {"A1": {"ann"}}
+    monkeypatch.setattr(account_work, "accounts_on", lambda _, agent_id, now: present[agent_id])
+    monkeypatch.setattr(security_policy, "_WORKPLACE_CHECK_S", 0)
+    record = Agent(info={"id": {"value": "A1"}}, owner="agents/h2")
+    leader.world.records["agent/A1"] = record.SerializeToString()
+    await leader.start()
+    logins = {"hosts": ["h1"], "groups": {"lab": "lab", "vision": "vision"}}
+    await leader.apply(acls=json.dumps(json.loads(leader.texts()["acls"]) | {"logins": logins}))
+    host, other = (Caller(leader.guard.policy, Login(f"agents/{each}")) for each in ("h1", "h2"))
+    await finish(leader.calls.record_account(Report("ann", ["lab"]), host))
+    with pytest.raises(Forbidden, match="its own ID only"):
+        await finish(leader.calls.record_work(WorkRequest("ann", "A1", "key"), host))
+    await finish(leader.calls.record_work(WorkRequest("ann", "A1", "key"), other))
+    await finish(leader.calls.record_account(Report("ann", ["vision"]), host))
+    assert workplaces() == ("A1",)
+    present["A1"].clear()
+    await leader.settle()
+    assert workplaces() == ()
+    leader.calls.end()
 
 
 def test_security_policy_cache_of_format_2_keeps_its_accounts(tmp_path):
