@@ -42,6 +42,7 @@ def test_five_commands_lead_to_jobs_and_consoles_until_an_account_is_removed(tmp
         nested = "PATH=~/bin:$PATH; cd /; srun -w gpu2 sh -c "
         nested += "'srun --overlap whoami; sbatch --wrap true' </dev/null"
         assert lab.sh("bob", nested, on="gpu1").startswith("bob\nSubmitted batch job")
+        lab.sh("bob", "mesos-py login gpu1")
         lab.sh("bob", "mesos-py shell --detach --name dev --host gpu2; mesos-py ssh setup")
         assert lab.sh("bob", "ssh dev.mesos mesos-py run whoami") == "bob"
         assert "only inside your shells" in refusal(lab, "bob", "ssh gpu2 mesos-py queue")
@@ -92,7 +93,9 @@ def test_attached_work_and_the_console_outlast_their_certificates(tmp_path, arch
         run = "mesos-py run --no-rerun 'echo first; sleep 70; echo last' & run=$!"
         output = lab.sh("ann", f"{start}; {run}; {polling}; done; kill $COPROC_PID; wait $run")
         assert output == "first\nlast"
-        lab.sh("ann", "mesos-py shell --detach --name dev; mesos-py ssh setup")
-        assert lab.sh("ann", "ssh dev.mesos 'sleep 70; whoami'") == "ann"
+        lab.sh("ann", "mesos-py shell --detach --name dev --host gpu2; mesos-py ssh setup")
+        # Inside the shell too, a stream outlasts its certificate, and the next command renews it.
+        inside = "mesos-py exec dev -- sleep 70 && mesos-py run whoami"
+        assert lab.sh("ann", f"ssh dev.mesos '{inside}'") == "ann"
         lab["gpu1"].sh("systemctl stop ssh")
         until(lambda: "run `mesos-py login`" in refusal(lab, "ann", "mesos-py queue"))
