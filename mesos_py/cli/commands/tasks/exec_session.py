@@ -39,6 +39,8 @@ HEARTBEAT_S: Final = 30.0
 _EOF_KEY: Final = b"\x04"
 _MEDIA_TYPE: Final = Media.PROTOBUF
 _REFUSALS: Final[dict[int, type[Refused]]] = {401: Unauthenticated, 403: Forbidden}
+# A stream can outlast a login's certificate, so later calls must not reuse its connection.
+_NO_REUSE: Final = {"Connection": "close"}
 # Output callback: (is_stderr, data).
 Write = Callable[[bool, bytes], object]
 
@@ -184,7 +186,7 @@ class Agent:
         if asked.terminal is not None:
             launch.container.type = pb.ContainerInfo.MESOS
             launch.container.tty_info.CopyFrom(asked.terminal)
-        headers = {"Accept": RECORDIO, "Message-Accept": _MEDIA_TYPE.value}
+        headers = {"Accept": RECORDIO, "Message-Accept": _MEDIA_TYPE.value, **_NO_REUSE}
         response = await self._open_stream(call, headers)
         try:
             reading = asyncio.create_task(self._copy_output(response, write))
@@ -239,7 +241,7 @@ class Agent:
 
     async def _copy_input(self, container_id: pb.ContainerID, given: Input) -> None:
         """Stream input until it ends or the command exits. Raises Refused."""
-        headers = {"Content-Type": RECORDIO, "Message-Content-Type": _MEDIA_TYPE.value}
+        headers = {"Content-Type": RECORDIO, "Message-Content-Type": _MEDIA_TYPE.value, **_NO_REUSE}
         records = _records(container_id, given)
         # This connection breaks when the command exits. The output stream reports real failures.
         with contextlib.suppress(aiohttp.ClientError, ConnectionError):
