@@ -1,1 +1,1 @@
-"""The host's Unix accounts: vouching for them on a login host, and checking them for `doctor`."""
+"""The host's Unix accounts: their logins, those of their tasks, and the checks for `doctor`."""
