@@ -22,7 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authenticator import PeerCertificate
 from mesos_py.security.joining.members import ISSUER_UNIT
-from mesos_py.security.tls.revocation import parse_revocations
+from mesos_py.security.tls.revocation import OWN_AUTHORITY, parse_revocations
 
 # Certificates are backdated to tolerate clock skew.
 _SKEW: Final = datetime.timedelta(hours=1)
@@ -276,11 +276,13 @@ def is_daemon_issuer(name: x509.Name) -> bool:
 
 
 def membership_of(certificate: x509.Certificate) -> int | None:
-    """Return the number that all certificates of a joined agent share; see `joining.members`.
+    """Return the number that all certificates of one principal share; see `joining.members`.
 
     Returns None for other certificates. Raises ValueError.
     """
-    if not is_daemon_issuer(certificate.issuer):
+    # Other CAs use the attribute for their own purposes.
+    is_own = certificate.issuer.rfc4514_string().startswith(f"CN={OWN_AUTHORITY} ")
+    if not (is_own or is_daemon_issuer(certificate.issuer)):
         return None
     found = certificate.subject.get_attributes_for_oid(NameOID.SERIAL_NUMBER)
     return int(found[0].value, 16) if found else None
