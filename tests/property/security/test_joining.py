@@ -133,7 +133,11 @@ class Run:
 
     def forge(self):
         stolen, key = self.issuers["m3"], certificates.new_key()
-        for name in ("admin", members.JOIN):
+        root = certificates.issue(stolen, "@root", (), self.now, DAY).certificate
+        chain = certificates.pem_of(root) + certificates.pem_of(stolen.certificate)
+        expected = None if "m3" in self.revoked_masters else list(Action)
+        assert self.rights_of(chain) == expected, "wrong login"
+        for name in ("admin", "root", members.JOIN):
             made = certificates.issue(stolen, name, (), self.now, DAY)
             chain = certificates.pem_of(made.certificate) + certificates.pem_of(stolen.certificate)
             assert self.rights_of(chain) is None, "forged login"

@@ -67,7 +67,21 @@ class LoginRun(Run):
             return set()
         return {ROLES[each].format(user=name) for each in groups if each in self.admitted}
 
+    def check_root(self, held):
+        """Check a certificate for root, which only the holder of a master's issuer can have."""
+        try:
+            caller = self.guard.caller(Realm.AGENTS, None, held.chain, "")
+        except Unauthenticated:
+            assert not self.is_valid(held), "wrongly refused"
+        else:
+            assert self.is_valid(held), "wrong login"
+            assert caller.may_all(*Action), "wrong rights"
+            assert caller.policy.authorizer.is_administrator(caller.principal), "wrong rights"
+
     def check(self, name, held):
+        if name == "root":
+            self.check_root(held)
+            return
         roles = self.roles_of(name, self.groups.get(name, ()))
         # A stored job acts for its owner without a certificate.
         decide = self.guard.policy.authorizer.decide
@@ -162,6 +176,7 @@ def test_only_login_hosts_vouch_and_accounts_get_only_a_tenants_rights(seed, tmp
         (admission, "_DAEMON_ACCOUNTS", (), "wrongly signed|wrong rights"),
         (authorizer, "OPEN_TO_ACCOUNTS", set(Action), "wrong rights"),
         (authorizer, "account_of", lambda _: None, "wrong rights"),
+        (authorizer, "ROOT", "@ann", "wrong rights"),
     ],
 )
 def test_model_detects_a_disabled_check(owner, name, value, message, tmp_path, monkeypatch):
