@@ -21,6 +21,8 @@ _NOT_ENFORCING: Final = re.compile(
     r"mesos_py/(cli/|security/(authority|authorization/(acl_file|actions|authorizer|grants|rights))\.py)"
     r"|master/api/metrics/protections\.py"
 )
+# These decide whom a master may sign for. A mistake there could create an administrator.
+_SIGNING_RULES: Final = ("mesos_py/security/tls/chains.py", "mesos_py/security/joining/issuer.py")
 # Only modules that contain one of these words are parsed.
 _RELEVANT: Final = re.compile(
     r"[cC]aller|Action\b|[aA]uthoriz|\bView\b|[dD]isclosure|Visibility|\.principal|Forbidden"
@@ -301,7 +303,10 @@ def _is_refusal(module: Module, condition: ast.expr, last: ast.stmt) -> bool:
     )
     if isinstance(last, ast.Return):
         return asks_helper and isinstance(condition, ast.UnaryOp)
-    return asks_helper or _last_name(last.exc or last).endswith(("Forbidden", "Denied"))
+    error = _last_name(last.exc or last)
+    if error == "Unauthenticated" and module.path in _SIGNING_RULES:
+        return True
+    return asks_helper or error.endswith(("Forbidden", "Denied"))
 
 
 def _helpers_around(module: Module, node: ast.AST) -> Iterator[str]:
