@@ -93,6 +93,8 @@ class AgentDaemon:
             )
             shutdown.started = True
             tasks = background.BackgroundTasks(stack, shutdown)
+            if base.devices.settings.measured:
+                parts.core.state.devices.outside = await base.history.latest_outside_use()
             background.monitor_health(tasks, base, parts, registration)
             background.govern(tasks, base, parts)
             state = parts.core.state

@@ -331,7 +331,7 @@ class MasterFlags(
         help="Maximum size of the task history in the work directory; 0 disables the history",
     )
     history_max_age_s: float = flag(
-        90 * 86_400.0,
+        366 * 86_400.0,
         kind=config.duration_s,
         check=at_least(1),
         group="Frameworks",

@@ -73,4 +73,5 @@ def _parse(gpu: dict[str, Any]) -> Reading:
         # A task may have exited since the reading, and must not count as an outsider.
         if "lineage" not in each or Path(f"/proc/{each['pid']}").exists()
     )
+    fields["loads"] = tuple(map(tuple, gpu.get("loads", ())))
     return Reading(**fields)

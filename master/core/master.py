@@ -186,7 +186,7 @@ class Master:
             case agent_pb2.Call.UPDATE_HEALTH:
                 health.on_update(c, agent, call.update_health.problems, now)
             case agent_pb2.Call.UPDATE_DEVICES:
-                devices.on_update(c, agent, call.update_devices.devices, now)
+                devices.on_update(c, agent, call.update_devices, now)
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
             case agent_pb2.Call.UPDATE_SECURITY_POLICY:

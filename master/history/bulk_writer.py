@@ -51,14 +51,14 @@ class BulkWriter:
         self._batches_to_skip = 0
 
     def save(self, db: Db, path: Path, batch: Batch) -> None:
-        """Store a batch in the database at `path`. `db` must have an open, empty transaction."""
+        """Store a batch in the database at `path`. `db` must have an open transaction."""
         if len(batch.rows) < MIN_ROWS:
             batch.save(db)
         elif self._batches_to_skip:
             self._batches_to_skip -= 1
             batch.save(db)
         else:
-            # End the empty transaction, to release SQLite's write lock for the child process.
+            # End the transaction, to release SQLite's write lock for the child process.
             db.commit()
             if not self._delegate(path, batch):
                 db.execute("BEGIN IMMEDIATE")

@@ -155,16 +155,19 @@ class CatchUp:
         def save(db: Db) -> int:
             if store.next_query(db, agent_id).after != query.after:
                 raise Unavailable("the history file was replaced")
-            valid, invalid = [], 0
+            valid, outside, invalid = [], [], 0
             for record in page.records:
                 try:
-                    if record.task.agent_id.value not in foreign:
+                    if record.HasField("outside"):
+                        outside.append(rows.of_outside_use(record.outside))
+                    elif record.task.agent_id.value not in foreign:
                         valid.append(rows.of_record(record, agent_id))
                 except MesosPyError:
                     invalid += 1
             if invalid:
                 store.mark_lost(db, 0.0, now_s)
             store.add(db, valid)
+            store.add_outside_use(db, outside)
             store.advance(db, agent_id, page, now_s)
             store.prune(db, self._limits, now_s)
             return invalid

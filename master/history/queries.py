@@ -10,6 +10,7 @@ from master.history.rows import (
     EXECUTOR,
     FROM_AGENT,
     MAX_TIME_S,
+    OUTSIDE,
     REJECTED,
     TASK,
     Profile,
@@ -47,6 +48,7 @@ _USAGE_FIELDS: Final = (
     *("name", "tasks", "cpu_hours", "mem_gb_hours", "gpu_hours"),
     *("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours"),
     *("paused_hours", "paused_cpu_hours", "measured_gpu_hours", "busy_gpu_hours"),
+    "outside_gpu_hours",
 )
 # The protobuf tag of `Task.pause`. If a row's `details` lacks these bytes, the task never lent
 # its CPUs, so the row does not have to be parsed.
@@ -136,8 +138,12 @@ def usage(
     db.create_function("lost_work", 1, _lost_work, deterministic=True)
     db.create_function("paused_part", 2, _paused_part, deterministic=True)
     db.create_function("gpus_for", 3, _gpus_for, deterministic=True)
+    db.create_function("outside_gpus", 1, _outside_gpus, deterministic=True)
+    # Outside use has no role. The name of a role cannot contain a space.
+    by_role = f"CASE WHEN {OUTSIDE} THEN user || ' (outside)' ELSE role END"
     # Parsing `details` is slow, so do it only for killed or lending tasks, and those with GPUs.
-    columns = f"""{query.by} AS owner, kind, cpus, mem, gpus,
+    columns = f"""{by_role if query.by == "role" else "user"} AS owner, kind, cpus, mem, gpus,
+        CASE WHEN {OUTSIDE} THEN outside_gpus(details) END AS outside,
         CASE state WHEN {TASK_KILLED} THEN lost_work(details) ELSE 0 END AS lost,
         CASE WHEN instr(details, x'{_PAUSE_TAG}') THEN paused_part(details, ended - launched)
             ELSE 0 END AS paused,
@@ -152,7 +158,7 @@ def usage(
             sum(lost), total(lost * (1 - paused) * cpus * hours),
             total(lost * mem * hours) / 1024, total(lost * gpus * hours),
             total(paused * hours) * {MILLI}, total(paused * cpus * hours),
-            sum(measured * hours), sum(busy * hours)
+            sum(measured * hours), sum(busy * hours), total(outside * hours)
         FROM (
             SELECT {columns} FROM launches {_JOIN}
             WHERE {where} AND id >= {first_id(query.since)} AND id NOT IN (SELECT id {both})
@@ -183,6 +189,11 @@ def _gpus_for(is_busy: bool, details: bytes, length_s: float) -> float | None:
     seconds = used.gpu_busy_seconds if is_busy else used.gpu_measured_seconds
     is_known = used.gpu_measured_seconds > 0 and seconds >= 0 and length_s > 0
     return MILLI * seconds / length_s if is_known else None
+
+
+def _outside_gpus(details: bytes) -> float:
+    """Return the mean number of GPUs in a record of outside use, in thousandths."""
+    return MILLI * sum(each.scalar.value for each in pb.Task.FromString(details).resources)
 
 
 def _visible(db: Db, caller: Caller, select_users: str) -> str:

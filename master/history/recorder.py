@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterable
 from typing import Final
 
 from master.core.state.cluster import Cluster
@@ -13,8 +14,9 @@ from master.history.bulk_writer import Batch, BulkWriter
 from master.history.catch_up import CatchUp, Fetch
 from mesos_py.base.clock import Clock
 from mesos_py.base.history_file import Db, HistoryFile, get_meta
-from mesos_py.errors import Unavailable
+from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.telemetry import logs
+from mesos_py.v1.history_pb2 import OutsideUse
 
 log = logs.get("master.history")
 
@@ -40,6 +42,8 @@ class Recorder:
         self._pruned_s = clock.now().monotonic_s
         self._encode = rows.Encoder().task
         self._pending: list[rows.Row] = []
+        # The latest version of each unwritten record of outside use, by the columns of `store.KEY`.
+        self._outside: dict[object, rows.Row] = {}
         # Whether records were dropped since the last write.
         self._dropped = False
         self._file_id = ""
@@ -60,6 +64,17 @@ class Recorder:
     def add_executor(self, framework: Framework, executor: Executor, now_s: float) -> None:
         if len(self._pending) < MAX_PENDING:
             self._pending.append(rows.of_executor(framework, executor, now_s))
+        else:
+            self._drop(1)
+
+    def add_outside_use(self, use: OutsideUse) -> None:
+        try:
+            row = rows.of_outside_use(use)
+        except InvalidValue:
+            self.cluster.counters["history_records_dropped"] += 1
+            return
+        if len(self._outside) < MAX_PENDING:
+            self._outside[row[3:6]] = row
         else:
             self._drop(1)
 
@@ -96,9 +111,11 @@ class Recorder:
         self._due.clear()
         written, self._written = self._written, asyncio.Event()
         batch, dropped, self._dropped = self._pending[:], self._dropped, False
+        outside, self._outside = self._outside, {}
         try:
-            file_id = await self.file.write(lambda db: self._save(db, batch, dropped))
+            file_id = await self.file.write(lambda db: self._save(db, batch, outside.values(), dropped))
         except Unavailable as error:
+            self._outside = outside | self._outside
             self.problem = error.message
             self._dropped |= dropped
         except Exception:
@@ -107,7 +124,7 @@ class Recorder:
             log.exception("writing the task history failed")
             self.problem = "the history cannot be written: internal error"
             self.cluster.counters["history_write_failures"] += 1
-            self._drop(len(batch))
+            self._drop(len(batch) + len(outside))
             del self._pending[: len(batch)]
         else:
             del self._pending[: len(batch)]
@@ -119,7 +136,7 @@ class Recorder:
         self.cluster.counters["history_write_failures"] += self._failures - counted
         written.set()
 
-    def _save(self, db: Db, added: list[rows.Row], dropped: bool) -> str:
+    def _save(self, db: Db, added: list[rows.Row], outside: Iterable[rows.Row], dropped: bool) -> str:
         """Store a batch and return the file's ID. Runs in the writer thread."""
         file_id = str(get_meta(db, "file_id"))
         monotonic_s, now_s = self.clock.now()
@@ -127,6 +144,7 @@ class Recorder:
             store.begin_term(db, self.cluster.epoch, now_s, damaged=bool(self._file_id))
         if dropped:
             store.add_outage(db, now_s, active=True)
+        store.add_outside_use(db, outside)
         batch = Batch(added, self._limits, now_s, monotonic_s - self._pruned_s)
         # If a gap was recorded above, write the rows in the same transaction. The bulk writer would
         # use a separate one.

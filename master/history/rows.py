@@ -22,6 +22,9 @@ from mesos_py.v1 import types_pb2 as pb
 TASK: Final = 0
 REJECTED: Final = 1
 EXECUTOR: Final = 2
+# The use of GPUs outside the cluster is stored like an executor without a framework or resources,
+# because it is no task either. `details` has its mean number of GPUs.
+OUTSIDE: Final = f"kind = {EXECUTOR} AND framework_id = ''"
 # Values of the `rank` column, which says how reliable a record is. If a launch has two records, the
 # higher rank wins, and the later record wins a tie. See `store.corrects` for the exception.
 ESTIMATED: Final = 0
@@ -32,6 +35,7 @@ MAX_TIME_S: Final = 8e9
 
 _STATUS: Final = Field(pb.Task.STATUSES_FIELD_NUMBER)
 _MAX_CACHED: Final = 4096
+_MAX_GPUS: Final = 4096
 
 
 class Profile(NamedTuple):
@@ -194,6 +198,22 @@ def of_record(record: history_pb2.Record, supplier_id: str) -> Row:
         *_amounts(Resources.from_proto("resources", task.resources[:])),
         successor="" if supplier_id == task.agent_id.value else supplier_id,
     )
+    return _row(profile, task)
+
+
+def of_outside_use(use: history_pb2.OutsideUse) -> Row:
+    """Convert an agent's record of outside use. Raises InvalidValue."""
+    length_s = use.ended_time - use.began_time
+    if not 0 <= use.began_time <= use.ended_time < MAX_TIME_S:
+        raise InvalidValue("ended_time", use.ended_time, "must be a time after the beginning")
+    if not 0 <= (gpus := use.gpu_seconds / length_s if length_s else 0.0) <= _MAX_GPUS:
+        raise InvalidValue("gpu_seconds", use.gpu_seconds, "is more than an agent can have")
+    if not 0 < len(use.user) <= MAX_TEXT_CHARS or not use.user.isprintable():
+        raise InvalidValue("user", use.user, "is not the name of an account")
+    task = pb.Task(name=use.user, launched_time=use.began_time, ended_time=use.ended_time)
+    task.task_id.value, task.agent_id.value = use.user, use.agent_id[:MAX_TEXT_CHARS]
+    task.resources.add().scalar.value = gpus
+    profile = Profile(EXECUTOR, FROM_AGENT, TASK_FINISHED, "", "", use.user, use.user, "", 0, 0, 0)
     return _row(profile, task)
 
 

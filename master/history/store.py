@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -151,6 +151,16 @@ def add(db: Db, rows: Sequence[Row]) -> None:
         with contextlib.suppress(sqlite3.IntegrityError):
             insert_flat(db, _UPSERT, values, width)
             return
+
+
+def add_outside_use(db: Db, rows: Iterable[Row]) -> None:
+    """Store records of outside use. Of two versions of a record, the longer one stays."""
+    same = f"{OWN_PERIOD} = {PERIOD.format('?2')} AND ({KEY}) = (?1, ?2, ?3)"
+    for row in rows:
+        ended_s, key = row[2], row[3:6]
+        db.execute(f"DELETE FROM launches WHERE {same} AND ended < ?4", (*key, ended_s))
+        if scalar(db, f"SELECT id FROM launches WHERE {same}", *key) is None:
+            add(db, [row])
 
 
 def _retention_time(db: Db, wall_s: float, elapsed_s: float) -> float:

@@ -89,6 +89,8 @@ class Reader:
         self._busy: set[str] = set()
         # The last description of each GPU, because a lost GPU no longer tells its identity.
         self._known: dict[str, Json] = {}
+        # When the previous reading began, in microseconds, as the driver stamps its samples.
+        self._read_us = time.time_ns() // 1000
 
     def _call(self, name: str, *args: object) -> Any:
         try:
@@ -104,9 +106,10 @@ class Reader:
     def read(self) -> Json:
         """Describe the driver, and each GPU followed by its MIG slices."""
         self._cuda.update()
-        xids, self._handles = dict(self._xids()), {}
+        xids, self._handles, now_us = dict(self._xids()), {}, time.time_ns() // 1000
         gpus = [each for n in range(pynvml.nvmlDeviceGetCount()) for each in self._gpu(n, xids)]
         self._busy.clear()
+        self._read_us = now_us
         return {"driver": self._call("SystemGetDriverVersion"), "gpus": gpus}
 
     def _xids(self) -> Iterator[tuple[str, str]]:
@@ -124,6 +127,7 @@ class Reader:
             gpu |= self._describe(handle)
             gpu["minor"] = self._call("DeviceGetMinorNumber", handle)
             gpu["utilization"], gpu["was_busy"] = self._utilization(handle), index in self._busy
+            gpu["loads"] = self._loads(handle) if gpu["processes"] else []
             gpu["is_sliced"] = bool((self._call("DeviceGetMigMode", handle) or [0])[0])
             if self._events and gpu["uuid"] and gpu["uuid"] not in self._watched:
                 self._watched.add(gpu["uuid"])
@@ -155,7 +159,7 @@ class Reader:
         users = [*self._processes(handle, "Compute"), *self._processes(handle, "MPSCompute")]
         sizes = {each.pid: each.usedGpuMemory or 0 for each in users}
         computing = [
-            _process(pid)
+            _process(pid, size or None)
             for pid, size in list(sizes.items())[:_MAX_PROCESSES]
             if pid not in drawing or size >= _DESKTOP_BYTES
         ]
@@ -184,6 +188,16 @@ class Reader:
         percent: int = max([rates.gpu, *(each[0] for each in video if each)])
         return percent if percent <= 100 else None
 
+    def _loads(self, handle: object) -> list[tuple[int, int]]:
+        """Return the ID and the utilization of each process that has worked since the last reading."""
+        try:
+            samples = pynvml.nvmlDeviceGetProcessUtilization(handle, self._read_us)
+        except pynvml.NVMLError:
+            return []  # The call also fails if no process has worked.
+        percents = ((each.pid, max(each.smUtil, each.encUtil, each.decUtil)) for each in samples)
+        # Sorting keeps the highest sample of each process.
+        return list(dict(sorted(each for each in percents if 0 < each[1] <= 100)).items())
+
     def _error(self, handle: object) -> str:
         """Say why the GPU is unusable now, or return ""."""
         if fatal := [_FATAL[code] for code in self._failures.values() if code in _FATAL]:
@@ -202,9 +216,9 @@ class Reader:
         return "it could not remap faulty memory" if has_failed else ""
 
 
-def _process(pid: int) -> Json | None:
+def _process(pid: int, memory_bytes: int | None) -> Json | None:
     """Gather what may identify a process's container, or return None for one of `_DAEMONS`."""
-    found: Json = {"pid": pid}
+    found: Json = {"pid": pid, "memory_bytes": memory_bytes}
     with contextlib.suppress(psutil.Error, OSError, OverflowError):
         process = psutil.Process(pid)
         if process.name().startswith(_DAEMONS):
@@ -212,6 +226,8 @@ def _process(pid: int) -> Json | None:
         family = [process, *process.parents()]
         found["lineage"] = [os.getsid(pid), *(each.pid for each in family)]
         found["user"] = process.username()
+        # Unlike psutil's creation time, the clock ticks since the boot never change.
+        found["start"] = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19].decode()
         found["marks"] = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")[:4096]
         for each in family[:_MAX_PROCESSES]:
             if container_id := each.environ().get("MESOS_CONTAINER_ID"):

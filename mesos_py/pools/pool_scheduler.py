@@ -163,6 +163,8 @@ class PoolScheduler[PoolT: ExecutorPool](Scheduler, ABC):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         if text := status.idle_gpus.message:
             log.warning("a worker has idle GPUs", task=status.task_id.value, details=text)
+        if text := status.gpu_intrusion:
+            log.warning("a worker shares a GPU", task=status.task_id.value, details=text)
         self._post(functools.partial(self._pool.status, status))
 
     # --- Core thread -----------------------------------------------------------------------------

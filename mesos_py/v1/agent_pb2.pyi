@@ -10,6 +10,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from mesos_py.v1 import history_pb2 as _history_pb2
 from mesos_py.v1 import queue_pb2 as _queue_pb2
 from mesos_py.v1 import registry_pb2 as _registry_pb2
 from mesos_py.v1 import security_pb2 as _security_pb2
@@ -514,16 +515,22 @@ class Call(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
         DEVICES_FIELD_NUMBER: _builtins.int
+        OUTSIDE_FIELD_NUMBER: _builtins.int
         @_builtins.property
         def devices(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentDevice]: ...
+        @_builtins.property
+        def outside(self) -> _containers.RepeatedCompositeFieldContainer[_history_pb2.OutsideUse]:
+            """The records that the latest reading of the GPUs has extended."""
+
         def __init__(
             self,
             *,
             devices: _abc.Iterable[_types_pb2.AgentDevice] | None = ...,
+            outside: _abc.Iterable[_history_pb2.OutsideUse] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "outside", b"outside"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

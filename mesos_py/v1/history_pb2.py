@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19mesos_py/v1/history.proto\x12\x13mesos_py.v1.history\x1a\x17mesos_py/v1/types.proto\"\xb1\x01\n\x06Record\x12\x1f\n\x04task\x18\x01 \x01(\x0b\x32\x11.mesos_py.v1.Task\x12\x16\n\x0e\x66ramework_name\x18\x02 \x01(\t\x12\x16\n\x0e\x66ramework_user\x18\x03 \x01(\t\x12\x10\n\x08\x65xecutor\x18\x04 \x01(\x08\x12\x11\n\testimated\x18\x05 \x01(\x08\x12\x31\n\x07\x64\x65tails\x18\x06 \x01(\x0b\x32 .mesos_py.v1.history.TaskDetails\"\xb1\x02\n\x0bTaskDetails\x12\x39\n\x07\x63ommand\x18\x01 \x01(\x0b\x32(.mesos_py.v1.history.TaskDetails.Command\x12\x35\n\x05usage\x18\x02 \x01(\x0b\x32&.mesos_py.v1.history.TaskDetails.Usage\x1aO\n\x07\x43ommand\x12\r\n\x05words\x18\x01 \x03(\t\x12\r\n\x05shell\x18\x02 \x01(\x08\x12\x11\n\ttruncated\x18\x03 \x01(\x08\x12\x13\n\x0bof_executor\x18\x04 \x01(\x08\x1a_\n\x05Usage\x12\x0f\n\x07seconds\x18\x01 \x03(\x02\x12\x0c\n\x04\x63pus\x18\x02 \x03(\x02\x12\x0e\n\x06mem_mb\x18\x03 \x03(\x02\x12\x13\n\x0bgpu_percent\x18\x04 \x03(\x02\x12\x12\n\ngpu_mem_mb\x18\x05 \x03(\x02\"\'\n\x08\x43overage\x12\x0c\n\x04gaps\x18\x01 \x03(\t\x12\r\n\x05notes\x18\x02 \x03(\t\"\xf7\x01\n\tTaskQuery\x12\r\n\x05since\x18\x01 \x01(\x01\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0e\n\x06search\x18\x03 \x01(\t\x12\x14\n\x0c\x66ramework_id\x18\x04 \x01(\t\x12\x11\n\tframework\x18\x05 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x06 \x01(\t\x12&\n\x06states\x18\x07 \x03(\x0e\x32\x16.mesos_py.v1.TaskState\x12\x0c\n\x04role\x18\x08 \x01(\t\x12\x1a\n\rlaunched_time\x18\t \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05limit\x18\n \x01(\r\x12\x0c\n\x04page\x18\x0b \x01(\tB\x10\n\x0e_launched_time\"y\n\x05Tasks\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12\x11\n\tnext_page\x18\x02 \x01(\t\x12/\n\x08\x63overage\x18\x03 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\"E\n\nUsageQuery\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05since\x18\x02 \x01(\x01\x12\x12\n\x05until\x18\x03 \x01(\x01H\x00\x88\x01\x01\x42\x08\n\x06_until\"\xe2\x05\n\x05Usage\x12,\n\x04rows\x18\x01 \x03(\x0b\x32\x1e.mesos_py.v1.history.Usage.Row\x12\r\n\x05since\x18\x02 \x01(\x01\x12\r\n\x05until\x18\x03 \x01(\x01\x12/\n\x08\x63overage\x18\x04 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\x12$\n\x17usage_half_life_seconds\x18\x05 \x01(\x01H\x00\x88\x01\x01\x1a\x99\x04\n\x03Row\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05tasks\x18\x02 \x01(\x04\x12\x11\n\tcpu_hours\x18\x03 \x01(\x01\x12\x14\n\x0cmem_gb_hours\x18\x04 \x01(\x01\x12\x11\n\tgpu_hours\x18\x05 \x01(\x01\x12\x1c\n\x0fpreempted_tasks\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x1b\n\x0elost_cpu_hours\x18\x07 \x01(\x01H\x01\x88\x01\x01\x12\x1e\n\x11lost_mem_gb_hours\x18\x08 \x01(\x01H\x02\x88\x01\x01\x12\x1b\n\x0elost_gpu_hours\x18\t \x01(\x01H\x03\x88\x01\x01\x12\x19\n\x0cpaused_hours\x18\n \x01(\x01H\x04\x88\x01\x01\x12\x1d\n\x10paused_cpu_hours\x18\x0b \x01(\x01H\x05\x88\x01\x01\x12)\n\npast_usage\x18\x0c \x03(\x0b\x32\x15.mesos_py.v1.Resource\x12\x1f\n\x12measured_gpu_hours\x18\r \x01(\x01H\x06\x88\x01\x01\x12\x1b\n\x0e\x62usy_gpu_hours\x18\x0e \x01(\x01H\x07\x88\x01\x01\x42\x12\n\x10_preempted_tasksB\x11\n\x0f_lost_cpu_hoursB\x14\n\x12_lost_mem_gb_hoursB\x11\n\x0f_lost_gpu_hoursB\x0f\n\r_paused_hoursB\x13\n\x11_paused_cpu_hoursB\x15\n\x13_measured_gpu_hoursB\x11\n\x0f_busy_gpu_hoursB\x1a\n\x18_usage_half_life_seconds\"+\n\x06\x43ursor\x12\x0f\n\x07\x66ile_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\"F\n\x06Launch\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rlaunched_time\x18\x03 \x01(\x01\"x\n\nAgentQuery\x12*\n\x05\x61\x66ter\x18\x01 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\r\n\x05since\x18\x02 \x01(\x01\x12/\n\ndetails_of\x18\x03 \x01(\x0b\x32\x1b.mesos_py.v1.history.Launch\"\xb9\x01\n\tAgentPage\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12)\n\x04next\x18\x02 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x12\n\nlost_until\x18\x04 \x01(\x01\x12\x31\n\x07\x64\x65tails\x18\x05 \x01(\x0b\x32 .mesos_py.v1.history.TaskDetailsb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19mesos_py/v1/history.proto\x12\x13mesos_py.v1.history\x1a\x17mesos_py/v1/types.proto\"\xe3\x01\n\x06Record\x12\x1f\n\x04task\x18\x01 \x01(\x0b\x32\x11.mesos_py.v1.Task\x12\x16\n\x0e\x66ramework_name\x18\x02 \x01(\t\x12\x16\n\x0e\x66ramework_user\x18\x03 \x01(\t\x12\x10\n\x08\x65xecutor\x18\x04 \x01(\x08\x12\x11\n\testimated\x18\x05 \x01(\x08\x12\x31\n\x07\x64\x65tails\x18\x06 \x01(\x0b\x32 .mesos_py.v1.history.TaskDetails\x12\x30\n\x07outside\x18\x07 \x01(\x0b\x32\x1f.mesos_py.v1.history.OutsideUse\"|\n\nOutsideUse\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x12\n\nbegan_time\x18\x03 \x01(\x01\x12\x12\n\nended_time\x18\x04 \x01(\x01\x12\x13\n\x0bgpu_seconds\x18\x05 \x01(\x01\x12\x11\n\tprocesses\x18\x06 \x03(\t\"\xb1\x02\n\x0bTaskDetails\x12\x39\n\x07\x63ommand\x18\x01 \x01(\x0b\x32(.mesos_py.v1.history.TaskDetails.Command\x12\x35\n\x05usage\x18\x02 \x01(\x0b\x32&.mesos_py.v1.history.TaskDetails.Usage\x1aO\n\x07\x43ommand\x12\r\n\x05words\x18\x01 \x03(\t\x12\r\n\x05shell\x18\x02 \x01(\x08\x12\x11\n\ttruncated\x18\x03 \x01(\x08\x12\x13\n\x0bof_executor\x18\x04 \x01(\x08\x1a_\n\x05Usage\x12\x0f\n\x07seconds\x18\x01 \x03(\x02\x12\x0c\n\x04\x63pus\x18\x02 \x03(\x02\x12\x0e\n\x06mem_mb\x18\x03 \x03(\x02\x12\x13\n\x0bgpu_percent\x18\x04 \x03(\x02\x12\x12\n\ngpu_mem_mb\x18\x05 \x03(\x02\"\'\n\x08\x43overage\x12\x0c\n\x04gaps\x18\x01 \x03(\t\x12\r\n\x05notes\x18\x02 \x03(\t\"\xf7\x01\n\tTaskQuery\x12\r\n\x05since\x18\x01 \x01(\x01\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0e\n\x06search\x18\x03 \x01(\t\x12\x14\n\x0c\x66ramework_id\x18\x04 \x01(\t\x12\x11\n\tframework\x18\x05 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x06 \x01(\t\x12&\n\x06states\x18\x07 \x03(\x0e\x32\x16.mesos_py.v1.TaskState\x12\x0c\n\x04role\x18\x08 \x01(\t\x12\x1a\n\rlaunched_time\x18\t \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05limit\x18\n \x01(\r\x12\x0c\n\x04page\x18\x0b \x01(\tB\x10\n\x0e_launched_time\"y\n\x05Tasks\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12\x11\n\tnext_page\x18\x02 \x01(\t\x12/\n\x08\x63overage\x18\x03 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\"E\n\nUsageQuery\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05since\x18\x02 \x01(\x01\x12\x12\n\x05until\x18\x03 \x01(\x01H\x00\x88\x01\x01\x42\x08\n\x06_until\"\xfd\x05\n\x05Usage\x12,\n\x04rows\x18\x01 \x03(\x0b\x32\x1e.mesos_py.v1.history.Usage.Row\x12\r\n\x05since\x18\x02 \x01(\x01\x12\r\n\x05until\x18\x03 \x01(\x01\x12/\n\x08\x63overage\x18\x04 \x01(\x0b\x32\x1d.mesos_py.v1.history.Coverage\x12$\n\x17usage_half_life_seconds\x18\x05 \x01(\x01H\x00\x88\x01\x01\x1a\xb4\x04\n\x03Row\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05tasks\x18\x02 \x01(\x04\x12\x11\n\tcpu_hours\x18\x03 \x01(\x01\x12\x14\n\x0cmem_gb_hours\x18\x04 \x01(\x01\x12\x11\n\tgpu_hours\x18\x05 \x01(\x01\x12\x1c\n\x0fpreempted_tasks\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x1b\n\x0elost_cpu_hours\x18\x07 \x01(\x01H\x01\x88\x01\x01\x12\x1e\n\x11lost_mem_gb_hours\x18\x08 \x01(\x01H\x02\x88\x01\x01\x12\x1b\n\x0elost_gpu_hours\x18\t \x01(\x01H\x03\x88\x01\x01\x12\x19\n\x0cpaused_hours\x18\n \x01(\x01H\x04\x88\x01\x01\x12\x1d\n\x10paused_cpu_hours\x18\x0b \x01(\x01H\x05\x88\x01\x01\x12)\n\npast_usage\x18\x0c \x03(\x0b\x32\x15.mesos_py.v1.Resource\x12\x1f\n\x12measured_gpu_hours\x18\r \x01(\x01H\x06\x88\x01\x01\x12\x1b\n\x0e\x62usy_gpu_hours\x18\x0e \x01(\x01H\x07\x88\x01\x01\x12\x19\n\x11outside_gpu_hours\x18\x0f \x01(\x01\x42\x12\n\x10_preempted_tasksB\x11\n\x0f_lost_cpu_hoursB\x14\n\x12_lost_mem_gb_hoursB\x11\n\x0f_lost_gpu_hoursB\x0f\n\r_paused_hoursB\x13\n\x11_paused_cpu_hoursB\x15\n\x13_measured_gpu_hoursB\x11\n\x0f_busy_gpu_hoursB\x1a\n\x18_usage_half_life_seconds\"+\n\x06\x43ursor\x12\x0f\n\x07\x66ile_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x03\"F\n\x06Launch\x12\x14\n\x0c\x66ramework_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rlaunched_time\x18\x03 \x01(\x01\"x\n\nAgentQuery\x12*\n\x05\x61\x66ter\x18\x01 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\r\n\x05since\x18\x02 \x01(\x01\x12/\n\ndetails_of\x18\x03 \x01(\x0b\x32\x1b.mesos_py.v1.history.Launch\"\xb9\x01\n\tAgentPage\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.mesos_py.v1.history.Record\x12)\n\x04next\x18\x02 \x01(\x0b\x32\x1b.mesos_py.v1.history.Cursor\x12\x0c\n\x04more\x18\x03 \x01(\x08\x12\x12\n\nlost_until\x18\x04 \x01(\x01\x12\x31\n\x07\x64\x65tails\x18\x05 \x01(\x0b\x32 .mesos_py.v1.history.TaskDetailsb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,31 +33,33 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'mesos_py.v1.history_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RECORD']._serialized_start=76
-  _globals['_RECORD']._serialized_end=253
-  _globals['_TASKDETAILS']._serialized_start=256
-  _globals['_TASKDETAILS']._serialized_end=561
-  _globals['_TASKDETAILS_COMMAND']._serialized_start=385
-  _globals['_TASKDETAILS_COMMAND']._serialized_end=464
-  _globals['_TASKDETAILS_USAGE']._serialized_start=466
-  _globals['_TASKDETAILS_USAGE']._serialized_end=561
-  _globals['_COVERAGE']._serialized_start=563
-  _globals['_COVERAGE']._serialized_end=602
-  _globals['_TASKQUERY']._serialized_start=605
-  _globals['_TASKQUERY']._serialized_end=852
-  _globals['_TASKS']._serialized_start=854
-  _globals['_TASKS']._serialized_end=975
-  _globals['_USAGEQUERY']._serialized_start=977
-  _globals['_USAGEQUERY']._serialized_end=1046
-  _globals['_USAGE']._serialized_start=1049
-  _globals['_USAGE']._serialized_end=1787
-  _globals['_USAGE_ROW']._serialized_start=1222
-  _globals['_USAGE_ROW']._serialized_end=1759
-  _globals['_CURSOR']._serialized_start=1789
-  _globals['_CURSOR']._serialized_end=1832
-  _globals['_LAUNCH']._serialized_start=1834
-  _globals['_LAUNCH']._serialized_end=1904
-  _globals['_AGENTQUERY']._serialized_start=1906
-  _globals['_AGENTQUERY']._serialized_end=2026
-  _globals['_AGENTPAGE']._serialized_start=2029
-  _globals['_AGENTPAGE']._serialized_end=2214
+  _globals['_RECORD']._serialized_end=303
+  _globals['_OUTSIDEUSE']._serialized_start=305
+  _globals['_OUTSIDEUSE']._serialized_end=429
+  _globals['_TASKDETAILS']._serialized_start=432
+  _globals['_TASKDETAILS']._serialized_end=737
+  _globals['_TASKDETAILS_COMMAND']._serialized_start=561
+  _globals['_TASKDETAILS_COMMAND']._serialized_end=640
+  _globals['_TASKDETAILS_USAGE']._serialized_start=642
+  _globals['_TASKDETAILS_USAGE']._serialized_end=737
+  _globals['_COVERAGE']._serialized_start=739
+  _globals['_COVERAGE']._serialized_end=778
+  _globals['_TASKQUERY']._serialized_start=781
+  _globals['_TASKQUERY']._serialized_end=1028
+  _globals['_TASKS']._serialized_start=1030
+  _globals['_TASKS']._serialized_end=1151
+  _globals['_USAGEQUERY']._serialized_start=1153
+  _globals['_USAGEQUERY']._serialized_end=1222
+  _globals['_USAGE']._serialized_start=1225
+  _globals['_USAGE']._serialized_end=1990
+  _globals['_USAGE_ROW']._serialized_start=1398
+  _globals['_USAGE_ROW']._serialized_end=1962
+  _globals['_CURSOR']._serialized_start=1992
+  _globals['_CURSOR']._serialized_end=2035
+  _globals['_LAUNCH']._serialized_start=2037
+  _globals['_LAUNCH']._serialized_end=2107
+  _globals['_AGENTQUERY']._serialized_start=2109
+  _globals['_AGENTQUERY']._serialized_end=2229
+  _globals['_AGENTPAGE']._serialized_start=2232
+  _globals['_AGENTPAGE']._serialized_end=2417
 # @@protoc_insertion_point(module_scope)

@@ -33,6 +33,7 @@ class Record(_message.Message):
     EXECUTOR_FIELD_NUMBER: _builtins.int
     ESTIMATED_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    OUTSIDE_FIELD_NUMBER: _builtins.int
     framework_name: _builtins.str
     """The framework's name, and its user at the launch."""
     framework_user: _builtins.str
@@ -52,6 +53,10 @@ class Record(_message.Message):
     def details(self) -> Global___TaskDetails:
         """Only in an agent's file. Masters do not copy it."""
 
+    @_builtins.property
+    def outside(self) -> Global___OutsideUse:
+        """Agents only: set instead of all other fields."""
+
     def __init__(
         self,
         *,
@@ -61,14 +66,56 @@ class Record(_message.Message):
         executor: _builtins.bool = ...,
         estimated: _builtins.bool = ...,
         details: Global___TaskDetails | None = ...,
+        outside: Global___OutsideUse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "task", b"task"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "outside", b"outside", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "estimated", b"estimated", "executor", b"executor", "framework_name", b"framework_name", "framework_user", b"framework_user", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "estimated", b"estimated", "executor", b"executor", "framework_name", b"framework_name", "framework_user", b"framework_user", "outside", b"outside", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Record: _TypeAlias = Record  # noqa: Y015
+
+@_typing.final
+class OutsideUse(_message.Message):
+    """One account's use of an agent's GPUs outside the cluster, during about an hour. It is identified
+    by its first three fields, and grows with each reading. Its times are on the agent's clock.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    BEGAN_TIME_FIELD_NUMBER: _builtins.int
+    ENDED_TIME_FIELD_NUMBER: _builtins.int
+    GPU_SECONDS_FIELD_NUMBER: _builtins.int
+    PROCESSES_FIELD_NUMBER: _builtins.int
+    agent_id: _builtins.str
+    user: _builtins.str
+    began_time: _builtins.float
+    ended_time: _builtins.float
+    gpu_seconds: _builtins.float
+    @_builtins.property
+    def processes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The processes at `ended_time`, by which a restarted agent recognizes use that has continued."""
+
+    def __init__(
+        self,
+        *,
+        agent_id: _builtins.str = ...,
+        user: _builtins.str = ...,
+        began_time: _builtins.float = ...,
+        ended_time: _builtins.float = ...,
+        gpu_seconds: _builtins.float = ...,
+        processes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "began_time", b"began_time", "ended_time", b"ended_time", "gpu_seconds", b"gpu_seconds", "processes", b"processes", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OutsideUse: _TypeAlias = OutsideUse  # noqa: Y015
 
 @_typing.final
 class TaskDetails(_message.Message):
@@ -345,6 +392,7 @@ class Usage(_message.Message):
         PAST_USAGE_FIELD_NUMBER: _builtins.int
         MEASURED_GPU_HOURS_FIELD_NUMBER: _builtins.int
         BUSY_GPU_HOURS_FIELD_NUMBER: _builtins.int
+        OUTSIDE_GPU_HOURS_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         tasks: _builtins.int
         cpu_hours: _builtins.float
@@ -364,6 +412,10 @@ class Usage(_message.Message):
         measured_gpu_hours: _builtins.float
         """The part of `gpu_hours` in which utilization was measured, and how much of it was busy."""
         busy_gpu_hours: _builtins.float
+        outside_gpu_hours: _builtins.float
+        """The use of GPUs outside the cluster, which `gpu_hours` excludes. It has no role, so a report
+        by role has it in rows named "USER (outside)".
+        """
         @_builtins.property
         def past_usage(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Resource]:
             """With `--usage-half-life`: the current mean that affects shares, whatever the window."""
@@ -385,10 +437,11 @@ class Usage(_message.Message):
             past_usage: _abc.Iterable[_types_pb2.Resource] | None = ...,
             measured_gpu_hours: _builtins.float | None = ...,
             busy_gpu_hours: _builtins.float | None = ...,
+            outside_gpu_hours: _builtins.float = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_busy_gpu_hours", b"_busy_gpu_hours", "_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_measured_gpu_hours", b"_measured_gpu_hours", "_paused_cpu_hours", b"_paused_cpu_hours", "_paused_hours", b"_paused_hours", "_preempted_tasks", b"_preempted_tasks", "busy_gpu_hours", b"busy_gpu_hours", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "measured_gpu_hours", b"measured_gpu_hours", "paused_cpu_hours", b"paused_cpu_hours", "paused_hours", b"paused_hours", "preempted_tasks", b"preempted_tasks"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_busy_gpu_hours", b"_busy_gpu_hours", "_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_measured_gpu_hours", b"_measured_gpu_hours", "_paused_cpu_hours", b"_paused_cpu_hours", "_paused_hours", b"_paused_hours", "_preempted_tasks", b"_preempted_tasks", "busy_gpu_hours", b"busy_gpu_hours", "cpu_hours", b"cpu_hours", "gpu_hours", b"gpu_hours", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "measured_gpu_hours", b"measured_gpu_hours", "mem_gb_hours", b"mem_gb_hours", "name", b"name", "past_usage", b"past_usage", "paused_cpu_hours", b"paused_cpu_hours", "paused_hours", b"paused_hours", "preempted_tasks", b"preempted_tasks", "tasks", b"tasks"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_busy_gpu_hours", b"_busy_gpu_hours", "_lost_cpu_hours", b"_lost_cpu_hours", "_lost_gpu_hours", b"_lost_gpu_hours", "_lost_mem_gb_hours", b"_lost_mem_gb_hours", "_measured_gpu_hours", b"_measured_gpu_hours", "_paused_cpu_hours", b"_paused_cpu_hours", "_paused_hours", b"_paused_hours", "_preempted_tasks", b"_preempted_tasks", "busy_gpu_hours", b"busy_gpu_hours", "cpu_hours", b"cpu_hours", "gpu_hours", b"gpu_hours", "lost_cpu_hours", b"lost_cpu_hours", "lost_gpu_hours", b"lost_gpu_hours", "lost_mem_gb_hours", b"lost_mem_gb_hours", "measured_gpu_hours", b"measured_gpu_hours", "mem_gb_hours", b"mem_gb_hours", "name", b"name", "outside_gpu_hours", b"outside_gpu_hours", "past_usage", b"past_usage", "paused_cpu_hours", b"paused_cpu_hours", "paused_hours", b"paused_hours", "preempted_tasks", b"preempted_tasks", "tasks", b"tasks"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__busy_gpu_hours: _TypeAlias = _typing.Literal["busy_gpu_hours"]  # noqa: Y015
         _WhichOneofArgType__busy_gpu_hours: _TypeAlias = _typing.Literal["_busy_gpu_hours", b"_busy_gpu_hours"]  # noqa: Y015

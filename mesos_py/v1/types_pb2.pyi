@@ -3416,6 +3416,7 @@ class TaskStatus(_message.Message):
     FAILED_PROBES_FIELD_NUMBER: _builtins.int
     SIDECAR_DOWN_FIELD_NUMBER: _builtins.int
     VENV_VERSIONS_FIELD_NUMBER: _builtins.int
+    GPU_INTRUSION_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -3458,6 +3459,10 @@ class TaskStatus(_message.Message):
     """With `HealthCheck.keep_unhealthy`: how many probes have failed since the last one that passed."""
     sidecar_down: _builtins.bool
     """Set while a sidecar of a running task has exited and awaits its restart."""
+    gpu_intrusion: _builtins.str
+    """Set by the master on the TASK_RUNNING updates of a task while a process outside the cluster
+    uses one of its GPUs: a sentence for the task's owner.
+    """
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -3538,10 +3543,11 @@ class TaskStatus(_message.Message):
         failed_probes: _builtins.int | None = ...,
         sidecar_down: _builtins.bool | None = ...,
         venv_versions: Global___VenvVersions | None = ...,
+        gpu_intrusion: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "venv_versions", b"venv_versions", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_gpu_intrusion", b"_gpu_intrusion", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "gpu_intrusion", b"gpu_intrusion", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "venv_versions", b"venv_versions", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "venv_versions", b"venv_versions", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit", "_blocking_since_time", b"_blocking_since_time", "_data", b"_data", "_extended_limit_seconds", b"_extended_limit_seconds", "_extra_seconds", b"_extra_seconds", "_failed_probes", b"_failed_probes", "_gpu_intrusion", b"_gpu_intrusion", "_healthy", b"_healthy", "_machine_down", b"_machine_down", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_sidecar_down", b"_sidecar_down", "_sidecar_exits", b"_sidecar_exits", "_signalled", b"_signalled", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "_wait_reason", b"_wait_reason", "_warning", b"_warning", "agent_id", b"agent_id", "agent_unfit", b"agent_unfit", "blocking_since_time", b"blocking_since_time", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "extended_limit_seconds", b"extended_limit_seconds", "extra_seconds", b"extra_seconds", "failed_probes", b"failed_probes", "gpu_intrusion", b"gpu_intrusion", "healthy", b"healthy", "idle_gpus", b"idle_gpus", "labels", b"labels", "limitation", b"limitation", "machine_down", b"machine_down", "message", b"message", "missing_outputs", b"missing_outputs", "not_on_agent", b"not_on_agent", "pause", b"pause", "reason", b"reason", "results", b"results", "sidecar_down", b"sidecar_down", "sidecar_exits", b"sidecar_exits", "signalled", b"signalled", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "total_usage", b"total_usage", "unreachable_time", b"unreachable_time", "uuid", b"uuid", "venv_versions", b"venv_versions", "wait_reason", b"wait_reason", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__agent_unfit: _TypeAlias = _typing.Literal["agent_unfit"]  # noqa: Y015
     _WhichOneofArgType__agent_unfit: _TypeAlias = _typing.Literal["_agent_unfit", b"_agent_unfit"]  # noqa: Y015
@@ -3555,6 +3561,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__extra_seconds: _TypeAlias = _typing.Literal["_extra_seconds", b"_extra_seconds"]  # noqa: Y015
     _WhichOneofReturnType__failed_probes: _TypeAlias = _typing.Literal["failed_probes"]  # noqa: Y015
     _WhichOneofArgType__failed_probes: _TypeAlias = _typing.Literal["_failed_probes", b"_failed_probes"]  # noqa: Y015
+    _WhichOneofReturnType__gpu_intrusion: _TypeAlias = _typing.Literal["gpu_intrusion"]  # noqa: Y015
+    _WhichOneofArgType__gpu_intrusion: _TypeAlias = _typing.Literal["_gpu_intrusion", b"_gpu_intrusion"]  # noqa: Y015
     _WhichOneofReturnType__healthy: _TypeAlias = _typing.Literal["healthy"]  # noqa: Y015
     _WhichOneofArgType__healthy: _TypeAlias = _typing.Literal["_healthy", b"_healthy"]  # noqa: Y015
     _WhichOneofReturnType__machine_down: _TypeAlias = _typing.Literal["machine_down"]  # noqa: Y015
@@ -3593,6 +3601,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__extra_seconds) -> _WhichOneofReturnType__extra_seconds | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__failed_probes) -> _WhichOneofReturnType__failed_probes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__gpu_intrusion) -> _WhichOneofReturnType__gpu_intrusion | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__healthy) -> _WhichOneofReturnType__healthy | None: ...
     @_typing.overload
@@ -6551,6 +6561,7 @@ class AgentDevice(_message.Message):
     MEMORY_USED_BYTES_FIELD_NUMBER: _builtins.int
     UTILIZATION_FIELD_NUMBER: _builtins.int
     IDLE_SECONDS_FIELD_NUMBER: _builtins.int
+    OUTSIDE_USERS_FIELD_NUMBER: _builtins.int
     resource: _builtins.str
     name: _builtins.str
     """Its CDI name, such as "nvidia.com/gpu=0", or RESOURCE=INDEX on an agent without CDI files."""
@@ -6576,6 +6587,10 @@ class AgentDevice(_message.Message):
     """In percent."""
     idle_seconds: _builtins.int
     """For how long the holder is known not to have used any of its GPUs."""
+    @_builtins.property
+    def outside_users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The accounts whose processes outside the cluster compute on the device."""
+
     def __init__(
         self,
         *,
@@ -6591,10 +6606,11 @@ class AgentDevice(_message.Message):
         memory_used_bytes: _builtins.int | None = ...,
         utilization: _builtins.int | None = ...,
         idle_seconds: _builtins.int = ...,
+        outside_users: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_memory_total_bytes", b"_memory_total_bytes", "_memory_used_bytes", b"_memory_used_bytes", "_utilization", b"_utilization", "memory_total_bytes", b"memory_total_bytes", "memory_used_bytes", b"memory_used_bytes", "utilization", b"utilization"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_memory_total_bytes", b"_memory_total_bytes", "_memory_used_bytes", b"_memory_used_bytes", "_utilization", b"_utilization", "assigned", b"assigned", "cause", b"cause", "idle_seconds", b"idle_seconds", "index", b"index", "memory_total_bytes", b"memory_total_bytes", "memory_used_bytes", b"memory_used_bytes", "model", b"model", "name", b"name", "problem", b"problem", "resource", b"resource", "utilization", b"utilization", "withheld", b"withheld"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_memory_total_bytes", b"_memory_total_bytes", "_memory_used_bytes", b"_memory_used_bytes", "_utilization", b"_utilization", "assigned", b"assigned", "cause", b"cause", "idle_seconds", b"idle_seconds", "index", b"index", "memory_total_bytes", b"memory_total_bytes", "memory_used_bytes", b"memory_used_bytes", "model", b"model", "name", b"name", "outside_users", b"outside_users", "problem", b"problem", "resource", b"resource", "utilization", b"utilization", "withheld", b"withheld"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__memory_total_bytes: _TypeAlias = _typing.Literal["memory_total_bytes"]  # noqa: Y015
     _WhichOneofArgType__memory_total_bytes: _TypeAlias = _typing.Literal["_memory_total_bytes", b"_memory_total_bytes"]  # noqa: Y015

@@ -18,6 +18,7 @@ typedef struct { unsigned gpu, memory; } nvmlUtilization_t;
 typedef struct { u64 total, free, used; } nvmlMemory_t;
 typedef struct { unsigned version; u64 total, reserved, free, used; } nvmlMemory_v2_t;
 typedef struct { unsigned pid; u64 usedGpuMemory; unsigned instances[2]; } nvmlProcessInfo_t;
+typedef struct { unsigned pid; u64 timeStamp; unsigned smUtil, memUtil, encUtil, decUtil; } nvmlProcessUtilizationSample_t;
 typedef struct { nvmlDevice_t device; u64 eventType, eventData; unsigned instances[2]; } nvmlEventData_t;
 typedef struct {
   unsigned fieldId, scopeId;
@@ -148,6 +149,17 @@ nvmlReturn_t PROCESSES(Graphics)(nvmlDevice_t d, unsigned *count, nvmlProcessInf
 
 nvmlReturn_t PROCESSES(MPSCompute)(nvmlDevice_t d, unsigned *count, nvmlProcessInfo_t *list) {
   return processes(d, "mps", count, list);
+}
+
+// The file lists pairs of a process ID and its utilization.
+nvmlReturn_t nvmlDeviceGetProcessUtilization(nvmlDevice_t d, nvmlProcessUtilizationSample_t *list,
+                                             unsigned *count, unsigned long long since) {
+  TRY(fetch(d, "loads"));
+  unsigned room = *count, pid, percent;
+  *count = 0;
+  for (int at = 0, step; sscanf(text + at, "%u %u%n", &pid, &percent, &step) == 2; at += step, ++*count)
+    if (*count < room) list[*count] = (nvmlProcessUtilizationSample_t){pid, since + 1, percent};
+  return *count > room ? INSUFFICIENT_SIZE : *count ? OK : NOT_FOUND;
 }
 
 nvmlReturn_t nvmlDeviceGetGpuFabricInfo(nvmlDevice_t d, nvmlGpuFabricInfo_t *info) {

@@ -40,10 +40,15 @@ FLUSH_S: Final = 0.5
 MAX_PENDING: Final = 10_000
 PAGE_RECORDS: Final = 256
 _PRUNE_RECORDS: Final = 100
+# Outside use that goes on is rewritten at every reading, so it is among this many last records.
+_RECENT_RECORDS: Final = 1000
+
+# The columns `launched`, `ended` and `record`.
+type _Row = tuple[float, float, bytes]
 
 
 class AgentHistory:
-    """The records of ended tasks and executors. Create it on the event loop."""
+    """The records of ended tasks and executors, and of outside use. Create it on the event loop."""
 
     def __init__(self, work_dir: Path, max_bytes: int) -> None:
         self._file = HistoryFile(work_dir, SCHEMA)
@@ -51,7 +56,9 @@ class AgentHistory:
         self._work_dir = work_dir
         self._is_migrated = self._has_warned = False
         self._max_bytes = max_bytes
-        self._pending: list[tuple[float, float, bytes]] = []
+        self._pending: list[_Row] = []
+        # The latest version of each unwritten record of outside use, by its beginning and its user.
+        self._outside: dict[tuple[float, str], _Row] = {}
         # The end time of the last task whose record was dropped because `_pending` was full.
         self._dropped_s = 0.0
         # Whether any task may have ended before now. If the history file must then be created, it
@@ -75,7 +82,11 @@ class AgentHistory:
         await self._file.close()
 
     def add(self, record: history_pb2.Record) -> None:
-        if len(self._pending) < MAX_PENDING:
+        if record.HasField("outside"):
+            use = record.outside
+            row = use.began_time, use.ended_time, record.SerializeToString()
+            self._outside[use.began_time, use.user] = row
+        elif len(self._pending) < MAX_PENDING:
             task = record.task
             self._pending.append((task.launched_time, task.ended_time, record.SerializeToString()))
         else:
@@ -86,7 +97,7 @@ class AgentHistory:
         """Return the records after a cursor. Raises Unavailable."""
         is_written = await asyncio.shield(self._flush())
         page = await self._file.read(partial(_page, query))
-        if not is_written and self._pending:
+        if not is_written and (self._pending or self._outside):
             # Some records are still only in memory, so the master must not conclude that it has
             # read the whole history.
             if not page.records:
@@ -104,6 +115,20 @@ class AgentHistory:
 
         return _details(launch, queued) or await self._file.read(stored)
 
+    async def latest_outside_use(self) -> dict[str, history_pb2.OutsideUse]:
+        """Return the last stored record of each account that has used GPUs outside recently."""
+
+        def stored(db: Db) -> dict[str, history_pb2.OutsideUse]:
+            sql = "SELECT record FROM records WHERE sequence > ? ORDER BY sequence"
+            rows = db.execute(sql, (_last_sequence(db) - _RECENT_RECORDS,))
+            records = (history_pb2.Record.FromString(data) for (data,) in rows)
+            return {each.outside.user: each.outside for each in records if each.HasField("outside")}
+
+        try:
+            return await self._file.read(stored)
+        except Unavailable:
+            return {}
+
     async def _run(self) -> None:
         while await self._due.wait():
             self._due.clear()
@@ -113,11 +138,12 @@ class AgentHistory:
 
     async def _flush(self) -> bool:
         async with self._flushing:
-            rows, dropped_s = self._pending[:], self._dropped_s
+            rows, outside, dropped_s = self._pending[:], dict(self._outside), self._dropped_s
             with contextlib.suppress(Unavailable):
                 await self._migrate()
-                await self._file.write(partial(self._append, rows, dropped_s))
+                await self._file.write(partial(self._append, rows, outside, dropped_s))
                 del self._pending[: len(rows)]
+                self._outside = {k: v for k, v in self._outside.items() if v != outside.get(k)}
                 self._has_past = True
                 if self._dropped_s == dropped_s:
                     self._dropped_s = 0.0
@@ -140,12 +166,16 @@ class AgentHistory:
             raise
         self._is_migrated = True
 
-    def _append(self, rows: list[tuple[float, float, bytes]], dropped_s: float, db: Db) -> None:
+    def _append(self, rows: list[_Row], outside: dict[tuple[float, str], _Row], dropped_s: float, db: Db) -> None:
         if not get_meta(db, "created"):
             set_meta(db, "created", time.time())
             if self._has_past:
                 _mark_lost(db, 0, time.time())
-        insert(db, "INSERT INTO records (launched, ended, record) VALUES {}", rows)
+        # The new version gets a new sequence number, so that masters copy it again.
+        for began_s, user in outside:
+            _delete_outside_use(db, began_s, user)
+        added = [*rows, *outside.values()]
+        insert(db, "INSERT INTO records (launched, ended, record) VALUES {}", added)
         if dropped_s:
             _mark_lost(db, _last_sequence(db) + 1, dropped_s)
         while used_bytes(db) > self._max_bytes:
@@ -157,6 +187,13 @@ class AgentHistory:
                 break
             db.execute("DELETE FROM records WHERE sequence <= ?", (last,))
             _mark_lost(db, last, ended_s)
+
+
+def _delete_outside_use(db: Db, began_s: float, user: str) -> None:
+    found = db.execute("SELECT sequence, record FROM records WHERE launched = ?", (began_s,))
+    for sequence, data in found.fetchall():
+        if history_pb2.Record.FromString(data).outside.user == user:
+            db.execute("DELETE FROM records WHERE sequence = ?", (sequence,))
 
 
 def _details(launch: history_pb2.Launch, rows: Iterable[bytes]) -> history_pb2.TaskDetails | None:

@@ -161,9 +161,9 @@ def settle(s: AgentState, now: Now) -> None:
     for container_id, spec in list(pool.waiting.items()):
         if container_id in pool.waiting:  # It may have started with an earlier peer.
             _advance(s, s.containers[container_id], spec, now)
-    if s.registered and (current := report(s)) != pool.reported:
-        pool.reported = current
-        update = agent_pb2.Call.UpdateDevices(devices=current)
+    if s.registered and ((current := report(s)) != pool.reported or pool.unreported):
+        update = agent_pb2.Call.UpdateDevices(devices=current, outside=pool.unreported)
+        pool.reported, pool.unreported = current, []
         s.send(agent_pb2.Call(type=agent_pb2.Call.UPDATE_DEVICES, update_devices=update))
 
 
@@ -252,7 +252,8 @@ def report(s: AgentState) -> list[pb.AgentDevice]:
 
 
 def _describe(s: AgentState, device: Device, holder: Executor | None) -> pb.AgentDevice:
-    (cause, problem), reading = s.devices.problem(device), s.devices.conditions[device.name].reading
+    (cause, problem), condition = s.devices.problem(device), s.devices.conditions[device.name]
+    reading = condition.reading
     return pb.AgentDevice(
         resource=device.resource,
         name=device.name,
@@ -265,6 +266,7 @@ def _describe(s: AgentState, device: Device, holder: Executor | None) -> pb.Agen
         memory_used_bytes=reading.memory_used,
         utilization=reading.utilization,
         idle_seconds=int(holder.gpu_use.idle_s) if holder and holder.gpu_use else 0,
+        outside_users=sorted({each.user for each in condition.outsiders}),
     )
 
 
@@ -275,7 +277,7 @@ def on_hold(s: AgentState, event: agent_pb2.Event) -> None:
         old = pool.conditions[name]
         pool.suspended.pop(name, None)
         # Keep what the driver still reports.
-        current = (old.error, "", old.outsider) if pool.read_s is not None else ("", "", None)
-        pool.conditions[name] = Condition(old.reading, *current)
+        current = Condition(old.reading, old.error, "", old.strangers, old.outsiders)
+        pool.conditions[name] = current if pool.read_s is not None else Condition(old.reading)
     if pool.reported is not None:
         pool.reported = []  # The master waits for a report, even if nothing has changed.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
+from agent.core.resources import outside_use
 from agent.core.state.agent_state import AgentState
 from agent.core.state.device_pool import Device, is_uuid
 from agent.core.state.gpu_state import Condition, GpuProcess, GpuUse, Reading
@@ -43,41 +44,74 @@ def apply(s: AgentState, readings: Sequence[Reading], now: Now) -> None:
     held: dict[str, list[Reading]] = {}
     for device, holder in slots:
         condition = pool.conditions[device.name]
-        old = condition.reading
+        old, earlier = condition.reading, condition.strangers
         if (new := matched.get(device.name)) is None:
             new = Reading(
                 old.index, model=old.model, memory_total=old.memory_total, unready=old.unready
             )
         else:
             # Several devices can be slots of one shared GPU.
-            _check(condition, new, [h for d, h in slots if h and matched[d.name] is new])
+            _check(s, condition, new, [h for d, h in slots if h and matched[d.name] is new])
         condition.reading = new
         if holder is not None:
-            # A program that loads or frees data is at work, even if it computes nothing.
-            was_busy = new.was_busy or new.memory_used != old.memory_used
-            held.setdefault(holder.container_id, []).append(replace(new, was_busy=was_busy))
+            # A process that has just exited still shows in the GPU's figures.
+            strangers = {each.pid for each in (*earlier, *condition.strangers)}
+            held.setdefault(holder.container_id, []).append(_holders_part(old, new, strangers))
     for container_id, own in held.items():
         _account(s, pool.holders[container_id], own, now.monotonic_s)
+    if matched:
+        outside_use.count(s, now)
     pool.read_s = now.monotonic_s if matched else None
 
 
-def _check(condition: Condition, reading: Reading, holders: Sequence[Executor]) -> None:
+def _check(s: AgentState, condition: Condition, reading: Reading, holders: Sequence[Executor]) -> None:
     error = reading.error or "it is divided into MIG slices" * reading.is_sliced
     # No event ends an Xid error, but a GPU that has become usable again must have been reset.
     has_recovered = condition.error and not error
     condition.xid = reading.xid or ("" if has_recovered else condition.xid)
-    others = (p for p in reading.processes if not _belongs(p, holders, condition.outsider))
-    condition.error, condition.outsider = error, next(others, None)
-
-
-def _belongs(process: GpuProcess, holders: Sequence[Executor], known: GpuProcess | None) -> bool:
-    if not process.lineage:
-        return bool(holders) and process != known
-    # A holder without a PID is starting, so a new process may be its own.
-    return any(
-        each.pid in (None, *process.lineage) or each.container_id in process.marks
-        for each in holders
+    condition.error, known = error, {each.pid for each in condition.strangers}
+    condition.strangers = tuple(p for p in reading.processes if not _belongs(p, holders, known))
+    condition.outsiders = tuple(
+        process
+        for process in condition.strangers
+        if process.user and not any(_is_in(process, each) for each in s.containers.values())
     )
+
+
+def _belongs(process: GpuProcess, holders: Sequence[Executor], strangers: Collection[int]) -> bool:
+    if not process.lineage:
+        return bool(holders) and process.pid not in strangers
+    # A holder without a PID is starting, so a new process may be its own.
+    return any(each.pid is None or _is_in(process, each) for each in holders)
+
+
+def _is_in(process: GpuProcess, container: Executor) -> bool:
+    return container.pid in process.lineage or container.container_id in process.marks
+
+
+def _holders_part(old: Reading, new: Reading, strangers: Collection[int]) -> Reading:
+    """Return the reading `new` without the memory and the load of the processes in `strangers`."""
+    before, memory = old.memory_used, new.memory_used
+    utilization, was_busy = new.utilization, new.was_busy
+    if strangers:
+        before, memory = (_memory_without(each, strangers) for each in (old, new))
+        if utilization or was_busy:
+            utilization, was_busy = _utilization_without(new, strangers), False
+    # A program that loads or frees data is at work, even if it computes nothing.
+    was_busy |= memory != before
+    return replace(new, memory_used=memory, utilization=utilization, was_busy=was_busy)
+
+
+def _memory_without(reading: Reading, strangers: Collection[int]) -> int | None:
+    sizes = [each.memory_bytes for each in reading.processes if each.pid not in strangers]
+    return None if None in sizes else sum(filter(None, sizes))
+
+
+def _utilization_without(reading: Reading, strangers: Collection[int]) -> int | None:
+    if reading.loads:
+        return min(100, sum(percent for pid, percent in reading.loads if pid not in strangers))
+    # The driver does not say whose load it is. A guess of 0 could stop a task that works.
+    return None if any(each.pid not in strangers for each in reading.processes) else 0
 
 
 def _account(s: AgentState, executor: Executor, readings: Sequence[Reading], now_s: float) -> None:

@@ -16,6 +16,7 @@ from agent.core.state.records import Executor, Task
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.history_pb2 import OutsideUse
 
 # The maximum number of devices of one resource, such as `gpus`.
 MAX_DEVICES: Final = 256
@@ -115,6 +116,9 @@ class DevicePool:
         self.suspects: list[Suspect] = []
         # When the GPUs were last read, or None if the last attempt failed.
         self.read_s: float | None = None
+        # Each account's latest record of use outside the cluster, and the records to report next.
+        self.outside: dict[str, OutsideUse] = {}
+        self.unreported: list[OutsideUse] = []
         # The latest tasks whose GPUs worked, with their end times.
         self.successes: deque[tuple[Task, float]] = deque(maxlen=16)
         # The containers that hold devices, and the launches that wait for devices, by container id.
@@ -173,7 +177,7 @@ class DevicePool:
             return "hardware", f"hardware error: {error}"
         if condition.reading.unready:
             return "driver", condition.reading.unready
-        if (process := condition.outsider) is not None:
+        for process in condition.strangers[:1]:
             user = f" of {process.user}" * bool(process.user)
             return "outside", f"used outside the cluster by process {process.pid}{user}"
         return ("failures", text) if (text := condition.test or condition.suspension) else ("", "")

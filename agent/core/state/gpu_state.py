@@ -16,12 +16,16 @@ class GpuProcess(NamedTuple):
             see the process, as in a PID namespace.
         marks: Text that has the ID of the process's container, if there is one: the process's
             cgroups, and the ID in its own or an ancestor's environment.
+        start: When the process started, which tells it from a later process with the same ID.
+        memory_bytes: The process's memory on the GPU, or None if that is unknown.
     """
 
     pid: int
     user: str = ""
     lineage: tuple[int, ...] = ()
     marks: str = ""
+    start: str = ""
+    memory_bytes: int | None = None
 
 
 @dataclass(frozen=True)
@@ -30,6 +34,8 @@ class Reading:
 
     Attributes:
         was_busy: Whether the GPU was busy at some time since the previous reading.
+        loads: The ID and the utilization of each process that was busy since the previous reading.
+            Empty if the driver does not tell.
         error: Why the GPU is unusable now.
         xid: A fatal event since the previous reading.
         unready: Why CUDA cannot start now, although the GPU is not at fault.
@@ -45,6 +51,7 @@ class Reading:
     utilization: int | None = None
     was_busy: bool = False
     processes: tuple[GpuProcess, ...] = ()
+    loads: tuple[tuple[int, int], ...] = ()
     error: str = ""
     xid: str = ""
     unready: str = ""
@@ -71,7 +78,8 @@ class Condition:
     """One GPU's latest reading and problems. The problems outlast a reader that hangs.
 
     Attributes:
-        outsider: A process on the GPU that does not belong to the GPU's holder.
+        strangers: The processes on the GPU that do not belong to the GPU's holder.
+        outsiders: Those of the strangers that have a known user and belong to no container.
         failures: The latest tasks on the GPU, if all of them failed.
         suspension: Why and for how long the GPU is withheld because of those failures, or "".
         suspensions: How often the GPU has been withheld since a task last worked on it.
@@ -82,7 +90,8 @@ class Condition:
     reading: Reading = field(default_factory=Reading)
     error: str = ""
     xid: str = ""
-    outsider: GpuProcess | None = None
+    strangers: tuple[GpuProcess, ...] = ()
+    outsiders: tuple[GpuProcess, ...] = ()
     failures: list[Failure] = field(default_factory=list)
     suspension: str = ""
     suspensions: int = 0

@@ -153,6 +153,8 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
         notifications.on_blocking(s, job, status.warning, status.blocking_since_time)
     if status.HasField("idle_gpus"):
         notifications.on_idle(s, job, attempt, status.idle_gpus)
+    if status.gpu_intrusion:
+        notifications.on_gpu_intrusion(s, job, attempt, status.gpu_intrusion)
     health.on_status(s, job, attempt, status)
     attempt.was_ready |= attempt.ready
     if changed := before != (attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s):
@@ -174,7 +176,11 @@ def _warning_in(status: TaskStatus) -> str:
         return f"out of memory: {status.message}"
     if status.reason == TaskStatus.REASON_CONTAINER_LIMITATION:
         return status.message
-    return status.warning or status.idle_gpus.message
+    return status.warning or _gpu_warnings(status)
+
+
+def _gpu_warnings(status: TaskStatus) -> str:
+    return ". ".join(filter(None, (status.idle_gpus.message, status.gpu_intrusion)))
 
 
 def _notify_follower(s: State, job: Job) -> None:
@@ -189,8 +195,8 @@ def _set_message(attempt: Attempt, status: TaskStatus) -> None:
     is_well = attempt.ready and not status.failed_probes
     if attempt.wait_reason:
         attempt.message = attempt.wait_reason
-    elif status.idle_gpus.message:
-        attempt.message = shortened(status.idle_gpus.message, MAX_MESSAGE)
+    elif warnings := _gpu_warnings(status):
+        attempt.message = shortened(warnings, MAX_MESSAGE)
     elif attempt.paused:
         attempt.message = shortened(f"lends its CPUs {status.pause.message}".strip(), MAX_MESSAGE)
     elif status.reason != TaskStatus.REASON_RECONCILIATION or is_well:

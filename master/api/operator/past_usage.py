@@ -10,6 +10,7 @@ from master.core.state.cluster import Cluster
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.logins.names import account_of
 from mesos_py.v1 import history_pb2
 from mesos_py.v1 import types_pb2 as pb
 
@@ -37,7 +38,7 @@ def add_to_report(c: Cluster, report: history_pb2.Usage, by: str, view: Visibili
     report.usage_half_life_seconds = c.past_usage.half_life_s
     sums: dict[str, Counter[str]] = {row.name: Counter() for row in report.rows}
     for (role, user), amounts in c.past_usage.published.items():
-        name = user if by == "user" else role
+        name = (account_of(user) or user) if by == "user" else role
         if name in sums and _sees_user(view, user):
             sums[name].update(amounts)
     for row in report.rows:

@@ -10,17 +10,18 @@ from master.core.agents.health import printable
 from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Device
-from master.core.tasks import idle_gpus
+from master.core.tasks import gpu_intrusions, idle_gpus
 from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_devices import MEASURED
 from mesos_py.resources.gpus import MODEL_ATTRIBUTE, is_mixed
 from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
-from mesos_py.v1.agent_pb2 import Event
+from mesos_py.v1.agent_pb2 import Call, Event
 
 MAX_DEVICES: Final = 4096
 MAX_FINDINGS: Final = 5
+MAX_OUTSIDE_USERS: Final = 8
 MAX_REASON_CHARS: Final = 200
 
 
@@ -64,14 +65,15 @@ def _parse(device: pb.AgentDevice) -> Device:
         position=printable(device.index),
         model=printable(device.model),
         idle_seconds=device.idle_seconds,
+        outside_users=tuple(map(printable, device.outside_users[:MAX_OUTSIDE_USERS])),
         **{name: getattr(device, name) for name in MEASURED if device.HasField(name)},
     )
 
 
-def on_update(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice], now: Now) -> None:
+def on_update(c: Cluster, agent: Agent, update: Call.UpdateDevices, now: Now) -> None:
     """Handle UPDATE_DEVICES, rescinding offers that count on a device that is now unavailable."""
     agent_id = agent.agent_id
-    models, changed = agent.gpu_models, record(c, agent, reported)
+    models, changed = agent.gpu_models, record(c, agent, update.devices)
     for offer in [c.offers[each] for each in sorted(agent.offers)]:
         if c.ledger.owed(agent_id) & offer.resources.plain.scalars.keys():
             offer_lifecycle.rescind(c, offer, "a device of the agent is unavailable", now)
@@ -81,6 +83,10 @@ def on_update(c: Cluster, agent: Agent, reported: Sequence[pb.AgentDevice], now:
     if changed or agent.gpu_models != models:
         c.freed(agent_id, now)
     idle_gpus.review(c, agent, now)
+    gpu_intrusions.review(c, agent, now)
+    if c.archive is not None:
+        for use in update.outside[:MAX_DEVICES]:
+            c.archive.add_outside_use(use)
 
 
 def send_hold(c: Cluster, hold: pb.DeviceHold, *, is_held: bool) -> Agent:

@@ -34,7 +34,7 @@ from master.core.state.ledger import Holder, require_fit
 from master.core.state.machines import MachineDown
 from master.core.state.records import Admission, Agent, ExpectedAgent, StreamAttempt
 from master.core.state.registry import MAX_RECORD_BYTES, too_large
-from master.core.tasks import idle_gpus
+from master.core.tasks import gpu_intrusions, idle_gpus
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.base.local_hosts import agent_name
@@ -405,6 +405,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     draining.on_registered(c, agent, call.draining, now)
     reregistration.merge_report(c, agent, checked.report, was_unreachable or first, now)
     idle_gpus.review(c, agent, now)
+    gpu_intrusions.review(c, agent, now)
     recovery.on_registered(c, agent_id, now)
     identity.on_registered(c, agent_id, call, now)
 

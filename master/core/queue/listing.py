@@ -136,8 +136,9 @@ class Listing:
         for task in tasks:
             if (agent := self._c.agents.get(task.agent_id)) is not None and agent.connected:
                 names = devices_of(task.statuses)
-                own = (each.utilization for each in agent.devices if each.name in names)
-                used += (each for each in own if each is not None)
+                # The load of a GPU that is also used outside the cluster is not the task's.
+                own = (d for d in agent.devices if d.name in names and not d.outside_users)
+                used += (each.utilization for each in own if each.utilization is not None)
                 if task.idle is not None:
                     entry.idle_gpus += task.resources.plain.scalars.get("gpus", 0) // MILLI
         if used:

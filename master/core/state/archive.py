@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from master.core.state.records import Agent, Executor, Framework, Task
+from mesos_py.v1.history_pb2 import OutsideUse
 
 
 class Archive(Protocol):
@@ -17,5 +18,7 @@ class Archive(Protocol):
     def add_task(self, framework: Framework, task: Task, now_s: float) -> None: ...
 
     def add_executor(self, framework: Framework, executor: Executor, now_s: float) -> None: ...
+
+    def add_outside_use(self, use: OutsideUse) -> None: ...
 
     def agent_registered(self, agent: Agent) -> None: ...

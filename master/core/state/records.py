@@ -84,6 +84,8 @@ class Task:
     # The time limit after the latest extension that the agent has confirmed, or 0.
     extended_s: float = 0.0
     idle: Idleness | None = None
+    # The warning that a process outside the cluster uses one of the task's GPUs, or "".
+    gpu_intrusion: str = ""
     # The cached value of `unit`, which the allocator reads for every preemption candidate.
     _unit: UnitLabels | None = None
     # The cached description of this task for the allocator.
@@ -554,6 +556,7 @@ class Device(NamedTuple):
     memory_used_bytes: int | None = None
     utilization: int | None = None
     idle_seconds: int = 0
+    outside_users: tuple[str, ...] = ()
 
     @property
     def gpu_model(self) -> str:

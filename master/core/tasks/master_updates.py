@@ -47,7 +47,9 @@ def set_unreachable_time(status: pb.TaskStatus, agent: Agent) -> None:
 
 
 def annotate(status: pb.TaskStatus, task: Task, now: Now) -> None:
-    """Add a task's CPU loans, its extended time limit and its idle GPUs to a status."""
+    """Add a task's CPU loans, its extended time limit and its GPU warnings to a status."""
+    if task.gpu_intrusion and status.state == TASK_RUNNING:
+        status.gpu_intrusion = task.gpu_intrusion
     if task.idle is not None and status.state == TASK_RUNNING:
         status.idle_gpus.CopyFrom(task.idle.warning)
     if task.extended_s:

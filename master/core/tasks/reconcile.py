@@ -84,7 +84,7 @@ def send_current_state(c: Cluster, framework: Framework, task: Task, now: Now) -
 
 
 def send_running(c: Cluster, framework: Framework, task: Task, text: str, now: Now) -> None:
-    """Tell a scheduler of a change in its running task's CPU loan or idle GPUs.
+    """Tell a scheduler of a change in its running task's CPU loan or GPU warnings.
 
     The update repeats the latest health and container status. Nothing is sent before the agent's
     own TASK_RUNNING update, because that update will include the change.

@@ -118,6 +118,12 @@ def on_idle(s: State, job: Job, attempt: Attempt, idle: IdleGpus) -> None:
         _warn(s, job, attempt, what, idle.message + advice * (event == "reclaim"))
 
 
+def on_gpu_intrusion(s: State, job: Job, attempt: Attempt, text: str) -> None:
+    """Report outside use of a task's GPUs, even without `notify`, but once for each task."""
+    if s.outbox.channels and _mark(s, job, attempt, "intrusion", attempt.start_s):
+        _warn(s, job, attempt, "shares a GPU with work outside the cluster", text)
+
+
 def on_lost_outputs(s: State, job: Job, run: Run, text: str, *, is_new: bool = False) -> None:
     """Store a warning about a run's outputs, and report the first one, even without `notify`."""
     text = shortened(text, MAX_MESSAGE)

@@ -23,6 +23,7 @@ _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
 _LOSSES: Final = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
 _PAUSES: Final = ("paused_hours", "paused_cpu_hours")
 _GPU_USE: Final = ("measured_gpu_hours", "busy_gpu_hours")
+_OUTSIDE: Final = "outside_gpu_hours"
 _PAST: Final = {"past_cpus": "cpus", "past_mem_mb": "mem", "past_gpus": "gpus"}
 
 
@@ -59,6 +60,7 @@ def command(
     CPU-HOURS exclude the time that tasks lent CPUs, which PAUSED-HOURS show. With the master's
     --usage-half-life, PAST-USAGE is the current mean that affects shares, whatever the window.
     GPU-USE is the mean utilization of the GPUs of tasks that have ended.
+    OUTSIDE-GPU-HOURS are the use of GPUs outside the cluster, as over SSH or from cron.
 
     Running tasks and executors' own resources count, and only time within the window does. If
     the history lacks part of the window, the command says why and exits with status 5.
@@ -87,12 +89,13 @@ def command(
                 for key, name in _PAST.items()
             },
             **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _GPU_USE},
+            _OUTSIDE: round(each.outside_gpu_hours, 9),
         }
         for each in report.rows
     ]
     if as_csv:
         output.show_csv(
-            rows, [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST, *_GPU_USE]
+            rows, [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST, *_GPU_USE, _OUTSIDE]
         )
     else:
         columns = [
@@ -104,6 +107,8 @@ def command(
         ]
         if any(row["gpu_hours"] for row in rows):
             columns += _hours_column("lost_gpu_hours"), Column("GPU-USE", _gpu_use, right=True)
+        if any(row[_OUTSIDE] for row in rows):
+            columns.append(_hours_column(_OUTSIDE))
         if any(row["paused_hours"] for row in rows):
             columns.append(_hours_column("paused_hours"))
         if has_past:
