@@ -96,6 +96,7 @@ class AgentDaemon:
             if base.devices.settings.measured:
                 parts.core.state.devices.outside = await base.history.latest_outside_use()
             background.monitor_health(tasks, base, parts, registration)
+            background.deny_gpus_to_logins(tasks, base, parts)
             background.govern(tasks, base, parts)
             state = parts.core.state
             reboots.recognize_host(state, base.work_dir, machine)

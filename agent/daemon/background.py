@@ -17,6 +17,7 @@ from agent.daemon.registration import Registration
 from agent.daemon.shutdown import Shutdown
 from agent.daemon.wiring import Components
 from agent.devices import suspects
+from agent.devices.denial import DenialKeeper
 from agent.flags import AgentFlags
 from agent.governor.cpu import CpuWeights
 from agent.governor.loop import Governor
@@ -25,6 +26,7 @@ from agent.health.processes import ProcessChecks
 from agent.usage.network import NetworkSampler
 from agent.usage.totals import report_totals
 from mesos_py.errors import InternalError
+from mesos_py.host.gpu_denial import GpuDenial
 from mesos_py.v1.agent_pb2 import Call
 
 
@@ -82,6 +84,13 @@ def monitor_health(
     tasks.run_essential("GPU monitor", base.devices.monitor.run(on_readings))
     tests = suspects.serve(parts.shell.suspects, flags.health_timeout_s, parts.shell.on_gpu_tested)
     tasks.run_essential("GPU tests", tests)
+
+
+def deny_gpus_to_logins(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:
+    """Start following the policy's switch for the GPUs."""
+    denial, pool = GpuDenial(base.work_dir), parts.core.state.devices
+    if pool.measured or denial.exists:
+        tasks.run_essential("GPU denial", DenialKeeper(denial, pool).run(base.guard))
 
 
 def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:

@@ -8,7 +8,7 @@ import stat
 from collections.abc import Collection
 from pathlib import Path
 
-from agent.os_level import acls
+from mesos_py.host import acls
 
 
 def allow_traversal(directory: str, uids: Collection[int]) -> None:

@@ -113,7 +113,9 @@ class Recorder:
         batch, dropped, self._dropped = self._pending[:], self._dropped, False
         outside, self._outside = self._outside, {}
         try:
-            file_id = await self.file.write(lambda db: self._save(db, batch, outside.values(), dropped))
+            file_id = await self.file.write(
+                lambda db: self._save(db, batch, outside.values(), dropped)
+            )
         except Unavailable as error:
             self._outside = outside | self._outside
             self.problem = error.message
@@ -136,7 +138,9 @@ class Recorder:
         self.cluster.counters["history_write_failures"] += self._failures - counted
         written.set()
 
-    def _save(self, db: Db, added: list[rows.Row], outside: Iterable[rows.Row], dropped: bool) -> str:
+    def _save(
+        self, db: Db, added: list[rows.Row], outside: Iterable[rows.Row], dropped: bool
+    ) -> str:
         """Store a batch and return the file's ID. Runs in the writer thread."""
         file_id = str(get_meta(db, "file_id"))
         monotonic_s, now_s = self.clock.now()

@@ -189,7 +189,7 @@ class Reader:
         return percent if percent <= 100 else None
 
     def _loads(self, handle: object) -> list[tuple[int, int]]:
-        """Return the ID and the utilization of each process that has worked since the last reading."""
+        """Return the ID and utilization of each process that has worked since the last reading."""
         try:
             samples = pynvml.nvmlDeviceGetProcessUtilization(handle, self._read_us)
         except pynvml.NVMLError:
@@ -227,7 +227,9 @@ def _process(pid: int, memory_bytes: int | None) -> Json | None:
         found["lineage"] = [os.getsid(pid), *(each.pid for each in family)]
         found["user"] = process.username()
         # Unlike psutil's creation time, the clock ticks since the boot never change.
-        found["start"] = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19].decode()
+        found["start"] = (
+            Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19].decode()
+        )
         found["marks"] = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")[:4096]
         for each in family[:_MAX_PROCESSES]:
             if container_id := each.environ().get("MESOS_CONTAINER_ID"):

@@ -166,7 +166,9 @@ class AgentHistory:
             raise
         self._is_migrated = True
 
-    def _append(self, rows: list[_Row], outside: dict[tuple[float, str], _Row], dropped_s: float, db: Db) -> None:
+    def _append(
+        self, rows: list[_Row], outside: dict[tuple[float, str], _Row], dropped_s: float, db: Db
+    ) -> None:
         if not get_meta(db, "created"):
             set_meta(db, "created", time.time())
             if self._has_past:

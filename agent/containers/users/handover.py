@@ -17,7 +17,8 @@ from typing import Final
 
 from agent.containers.users.accounts import Identity
 from agent.core.state.effects import InputPeriod
-from agent.os_level import acls, input_times, sandbox
+from agent.os_level import input_times, sandbox
+from mesos_py.host import acls
 
 # The group that is granted access to sandboxes. Neither useradd nor systemd allocates this GID.
 SANDBOX_GID: Final = 65531

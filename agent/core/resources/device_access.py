@@ -22,6 +22,10 @@ def edits_for(
     A task on the host can also open the GPUs in `peers`, but its variables do not select them.
     """
     edits = merge([*(each.shared for each in devices), *(each.own for each in devices)])
+    has_gpus = any(each.resource in pool.measured for each in devices)
+    # A container with an image gets nodes of its own, which are not denied to anybody.
+    if pool.gpu_group is not None and has_gpus and not has_image(container):
+        edits = replace(edits, groups=(*edits.groups, pool.gpu_group))
     env = {**edits.env, **_gpu_variables(pool, devices, container, peers)}
     if devices:
         env["MESOS_PY_DEVICES"] = ",".join(each.name for each in devices)

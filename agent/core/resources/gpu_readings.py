@@ -64,7 +64,9 @@ def apply(s: AgentState, readings: Sequence[Reading], now: Now) -> None:
     pool.read_s = now.monotonic_s if matched else None
 
 
-def _check(s: AgentState, condition: Condition, reading: Reading, holders: Sequence[Executor]) -> None:
+def _check(
+    s: AgentState, condition: Condition, reading: Reading, holders: Sequence[Executor]
+) -> None:
     error = reading.error or "it is divided into MIG slices" * reading.is_sliced
     # No event ends an Xid error, but a GPU that has become usable again must have been reset.
     has_recovered = condition.error and not error

@@ -108,6 +108,8 @@ class DevicePool:
         scalars = total.plain.scalars
         self.counts = {name: scalars.get(name, 0) // MILLI for name in self.kinds}
         self.inventory, self.measured = Inventory(), settings.measured
+        # While logins are denied the GPUs, the ID of the group that lets tasks open them.
+        self.gpu_group: int | None = None
         # By device name.
         self.conditions: defaultdict[str, Condition] = defaultdict(Condition)
         # When each GPU that is withheld after failed tasks returns.

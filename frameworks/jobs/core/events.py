@@ -149,12 +149,7 @@ def _on_progress(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> No
     _set_message(attempt, status)
     attempt.warning = shortened(_warning_in(status), MAX_MESSAGE) or attempt.warning
     _notify_follower(s, job)
-    if status.HasField("blocking_since_time"):
-        notifications.on_blocking(s, job, status.warning, status.blocking_since_time)
-    if status.HasField("idle_gpus"):
-        notifications.on_idle(s, job, attempt, status.idle_gpus)
-    if status.gpu_intrusion:
-        notifications.on_gpu_intrusion(s, job, attempt, status.gpu_intrusion)
+    _notify_owner(s, job, attempt, status)
     health.on_status(s, job, attempt, status)
     attempt.was_ready |= attempt.ready
     if changed := before != (attempt.ran, attempt.healthy, attempt.dying, attempt.lost_s):
@@ -181,6 +176,15 @@ def _warning_in(status: TaskStatus) -> str:
 
 def _gpu_warnings(status: TaskStatus) -> str:
     return ". ".join(filter(None, (status.idle_gpus.message, status.gpu_intrusion)))
+
+
+def _notify_owner(s: State, job: Job, attempt: Attempt, status: TaskStatus) -> None:
+    if status.HasField("blocking_since_time"):
+        notifications.on_blocking(s, job, status.warning, status.blocking_since_time)
+    if status.HasField("idle_gpus"):
+        notifications.on_idle(s, job, attempt, status.idle_gpus)
+    if status.gpu_intrusion:
+        notifications.on_gpu_intrusion(s, job, attempt, status.gpu_intrusion)
 
 
 def _notify_follower(s: State, job: Job) -> None:

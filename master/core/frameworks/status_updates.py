@@ -74,7 +74,8 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
         if task.update_state in TERMINAL and state not in TERMINAL:
             # The framework has already seen a terminal state.
             drop_reason = "update-after-the-end"
-        raw = raw if task.loans is None and task.idle is None else _annotated(status, task, now)
+        is_plain = task.loans is None and task.idle is None and not task.gpu_intrusion
+        raw = raw if is_plain else _annotated(status, task, now)
     elif framework_id in agent.reused_ids:
         drop_reason = "update-of-earlier-owner"
     if drop_reason:

@@ -26,6 +26,7 @@ _MAX_HOSTS: Final = 1000
 # A task of one of these accounts could read the keys of a daemon.
 _DAEMON_ACCOUNTS: Final = ("root", "mesos-py", "mesos-py-zookeeper")
 _KEYS: Final = ("hosts", "groups", "revoked", "lifetime_seconds")
+_DENY_GPUS: Final = "deny_gpus"
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,8 @@ class Admission:
     groups: Mapping[str, str] = field(default_factory=dict)
     revoked: Sequence[str] = ()
     lifetime_s: int = LIFETIME_S
+    # Whether the members of the groups can use the agents' GPUs only in tasks.
+    denies_gpus: bool = False
     # The groups of each account, as a login host last reported them.
     accounts: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
@@ -88,12 +91,13 @@ class Admission:
     def as_json(self) -> dict[str, object]:
         """Return the operator's settings, as the policy stores them."""
         values = list(self.hosts), dict(self.groups), list(self.revoked), self.lifetime_s
-        return dict(zip(_KEYS, values, strict=True))
+        switch = {_DENY_GPUS: True} if self.denies_gpus else {}
+        return {**dict(zip(_KEYS, values, strict=True)), **switch}
 
 
 def parse_admission(where: str, value: object) -> Admission:
     """Parse the `logins` section. Raises InvalidValue."""
-    content = fields.json_object(where, value, _KEYS)
+    content = fields.json_object(where, value, (*_KEYS, _DENY_GPUS))
     groups = fields.texts(f"{where}.groups", content.get("groups", {}))
     for group in fields.items(f"{where}.groups", list(groups), MAX_GROUPS, fields.name):
         checked_role(f"{where}.groups.{group}", groups[group])
@@ -104,6 +108,7 @@ def parse_admission(where: str, value: object) -> Admission:
         groups,
         fields.items(f"{where}.revoked", content.get("revoked", []), MAX_ACCOUNTS, checked_account),
         fields.integer(f"{where}.lifetime_seconds", lifetime_s, MIN_LIFETIME_S, MAX_LIFETIME_S),
+        fields.boolean(f"{where}.{_DENY_GPUS}", content.get(_DENY_GPUS, False)),
     )
 
 

@@ -57,6 +57,16 @@ async def test_reading_has_the_model_use_memory_and_computing_processes(nvml, mo
     assert (second.utilization, second.memory_used, second.error) == (7, None, "")
 
 
+async def test_reading_has_the_memory_and_the_highest_load_of_each_process(nvml, monitor):
+    own = os.getpid()
+    nvml.set(0, compute={own: 800, 1: 0}, loads=f"{own} 60 1 0 {own} 20")
+    nvml.set(1, compute={own: 800}, loads="")
+    first, second = await read_until(monitor)
+    assert [each.memory_bytes for each in first.processes] == [800 << 20, None]
+    assert int(first.processes[0].start) >= int(first.processes[1].start)
+    assert (first.loads, second.loads) == (((own, 60),), ())
+
+
 @pytest.mark.parametrize(
     ("values", "error"),
     [

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import subprocess
+import time
 import urllib.request
 
 import pytest
@@ -242,3 +243,25 @@ def test_victims_of_a_reservation_do_not_take_back_the_gpus_of_its_model(tmp_pat
             until(lambda: starts.read_text().count("ann") >= 4)
         until(lambda: "teach" in starts.read_text())
         assert starts.read_text().split() == [*["ann"] * 4, "teach"]
+
+
+def test_outside_process_warns_the_job_and_counts_once_across_an_agents_restart(server):
+    def hours():
+        rows = json.loads(server.cli("usage", "--by", "user", "--json"))
+        return sum(each["outside_gpu_hours"] for each in rows if each["user"] == "daemon")
+
+    server.cli("run", "--detach", "--gpus", "2", "sleep 600")
+    until(lambda: "running" in server.cli("job", "status", "1"))
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, user="daemon") as intruder:
+        began_s = time.time()
+        server.nvml.set(1, compute={intruder.pid: 30720}, used_mb=30720, utilization=90)
+        until(lambda: "work of daemon outside" in server.cli("job", "status", "1"))
+        until(hours)
+        counted, stopped_s = hours(), time.time()
+        server.agent.stop()
+        down_s = time.time() - stopped_s
+        server.agent.start()
+        until(lambda: hours() > counted + down_s / 3600)
+        assert hours() <= (time.time() - began_s + 1) / 3600
+    assert re.search(r"OUTSIDE-GPU-HOURS[^$]*daemon \(outside\)", server.cli("usage"))
+    assert server.cli("usage", "--csv").splitlines()[0].endswith(",outside_gpu_hours")

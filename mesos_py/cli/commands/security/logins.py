@@ -41,6 +41,12 @@ if TYPE_CHECKING:
     type=DURATION,
     help="Lifetime of the certificates, from 10s to 7d.  [default: 24h]",
 )
+@click.option(
+    "--deny-gpus/--allow-gpus",
+    "denies_gpus",
+    default=None,
+    help="Deny the GPUs to the members' logins and cron jobs on all agents, or allow them again.",
+)
 @with_apply
 def admit(
     directory: Path,
@@ -48,6 +54,7 @@ def admit(
     hosts: tuple[str, ...],
     remove: bool,
     lifetime_s: float | None,
+    denies_gpus: bool | None,
 ) -> None:
     """Let the members of each GROUP log in on the login hosts, and show who is admitted.
 
@@ -70,6 +77,8 @@ def admit(
                     "--valid-for", f"{lifetime_s:.0f}s", "must be between 10s and 7d"
                 )
             new = replace(new, lifetime_s=round(lifetime_s))
+        if denies_gpus is not None:
+            new = replace(new, denies_gpus=denies_gpus)
         if new != old:
             authority.set_admission(new)
     click.echo(describe(new))
@@ -117,6 +126,8 @@ def describe(found: Admission) -> str:
     lines = [f"Admitted groups: {', '.join(groups) or 'none'}."]
     lines.append(f"Login hosts: {', '.join(found.hosts) or 'none'}.")
     lines.append(f"Certificates are valid for {duration_text(found.lifetime_s)}.")
+    if found.denies_gpus:
+        lines.append("Members can use the GPUs only in tasks.")
     if found.revoked:
         lines.append(f"Revoked accounts: {', '.join(found.revoked)}.")
     return "\n".join(lines)

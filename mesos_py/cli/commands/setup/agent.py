@@ -18,6 +18,7 @@ from mesos_py.cli.commands.setup.options import daemon_options, read_token, refu
 from mesos_py.config.flags import print_warning
 from mesos_py.errors import Conflict, InvalidValue, MasterUnreachable, Refused
 from mesos_py.host import task_limits
+from mesos_py.host.gpu_denial import GpuDenial
 from mesos_py.security.directory import configs
 from mesos_py.security.directory.ca import now
 from mesos_py.security.directory.names import checked_host
@@ -253,6 +254,9 @@ def _undo(agent: Daemon, *, force: bool) -> None:
             # its tasks and its agent ID.
             flags = (f"--config={agent.config_file}", "--cgroups-root=/mesos_py")
             host.run(str(host.program()), "agent", *flags, "--recover=cleanup")
+    denial = GpuDenial(agent.work_dir, host.root)
+    if denial.exists and host.announce("allow logins to use the GPUs"):
+        denial.remove()
     own_name.restore(host, agent.settings.get("hostname", ""))
     host.remove(host.root / lookup.SOCKET.relative_to("/"))
     agent.uninstall()

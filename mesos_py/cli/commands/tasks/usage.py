@@ -95,7 +95,8 @@ def command(
     ]
     if as_csv:
         output.show_csv(
-            rows, [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST, *_GPU_USE, _OUTSIDE]
+            rows,
+            [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST, *_GPU_USE, _OUTSIDE],
         )
     else:
         columns = [

@@ -12,7 +12,7 @@ from agent.checkpoint.history import migrate
 from agent.checkpoint.history import store as history
 from mesos_py.base import history_file
 from mesos_py.errors import Unavailable
-from mesos_py.v1.history_pb2 import AgentQuery, Launch, Record, TaskDetails
+from mesos_py.v1.history_pb2 import AgentQuery, Launch, OutsideUse, Record, TaskDetails
 from mesos_py.v1.types_pb2 import Task
 
 pytestmark = pytest.mark.long
@@ -93,6 +93,22 @@ async def test_history_of_format_1_is_backed_up_and_migrated(tmp_path):
         assert ends(await log.read(AgentQuery())) == [1, 2, 3, 8]
         assert await log.details(LAUNCH) == DETAILS
     assert dump(tmp_path / migrate.BACKUP) == dump(shutil.copy(FORMAT_1, tmp_path / "original"))
+
+
+async def test_outside_use_replaces_its_earlier_version_and_is_copied_again(tmp_path):
+    def use(user, ended_s):
+        return OutsideUse(user=user, began_time=7, ended_time=ended_s)
+
+    async with opened(tmp_path) as log:
+        for record in (DETAILED, Record(outside=use("ann", 8)), Record(outside=use("bob", 8))):
+            log.add(record)
+        cursor = (await log.read(AgentQuery())).next
+        log.add(Record(outside=use("ann", 9)))
+        page = await log.read(AgentQuery(after=cursor))
+        assert [each.outside for each in page.records] == [use("ann", 9)]
+    async with opened(tmp_path) as log:
+        assert len((await log.read(AgentQuery())).records) == 3
+        assert await log.latest_outside_use() == {"ann": use("ann", 9), "bob": use("bob", 8)}
 
 
 def dump(path):

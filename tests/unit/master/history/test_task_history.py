@@ -129,6 +129,54 @@ async def test_history_keeps_each_launch_of_a_reused_id_across_a_restart(lead):
     assert found.coverage == hist.Coverage()
 
 
+def outside(user, began_s, hours, gpus=1):
+    ended_s, seconds = began_s + hours * HOUR, gpus * hours * HOUR
+    return hist.OutsideUse(user=user, began_time=began_s, ended_time=ended_s, gpu_seconds=seconds)
+
+
+async def outside_hours(m, principal="admin", **query):
+    report = await m.usage(principal, **{"by": "user"} | query)
+    return {each.name: round(each.outside_gpu_hours, 6) for each in report.rows}
+
+
+async def test_outside_use_counts_once_whichever_way_and_order_its_versions_arrive(lead):
+    m = await lead()
+    began_s = m.world.clock.wall_s
+    m.wait(2)
+    for hours in (0.25, 0.5, 0.5005):
+        m.recorder.add_outside_use(outside("carol", began_s, hours, gpus=2))
+        assert await outside_hours(m) == {"carol": 2 * hours}
+    copied = outside("carol", began_s, 0.25, gpus=2), outside("dave", began_s, 1, gpus=0.5)
+    m = await lead(2, page=hist.AgentPage(records=[{"outside": each} for each in copied]))
+    assert await outside_hours(m) == {"carol": 1.001, "dave": 0.5}
+    assert await outside_hours(m, until=began_s + HOUR / 2) == {"carol": 1, "dave": 0.25}
+    assert await m.ids() == []
+
+
+async def test_outside_use_joins_its_users_row_and_has_the_visibility_of_that_users_tasks(lead):
+    m = await lead()
+    for user in ("nobody", "carol"):
+        m.recorder.add_outside_use(outside(user, m.world.clock.wall_s, 1))
+    m.run(m.framework(), "t")
+    row = (await m.usage(by="user")).rows[1]
+    assert (row.name, row.tasks, row.gpu_hours, row.outside_gpu_hours) == ("nobody", 1, 0, 1)
+    assert await outside_hours(m, "ann") == {"nobody": 1}
+    by_role = await outside_hours(m, by="role")
+    assert {k for k, hours in by_role.items() if hours} == {"carol (outside)", "nobody (outside)"}
+
+
+@pytest.mark.parametrize(
+    "fields", [{"gpu_seconds": math.nan}, {"ended_time": 1}, {"user": ""}, {"user": "a\x1b"}]
+)
+async def test_invalid_outside_use_is_dropped(lead, fields):
+    m = await lead()
+    use = outside("carol", m.world.clock.wall_s - HOUR, 1)
+    for name, value in fields.items():
+        setattr(use, name, value)
+    m.recorder.add_outside_use(use)
+    assert (await outside_hours(m), m.counters["history_records_dropped"]) == ({}, 1)
+
+
 async def test_search_prefers_ids_to_names_and_names_to_prefixes(lead):
     m = await lead()
     framework = m.framework()

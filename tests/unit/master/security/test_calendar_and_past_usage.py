@@ -109,3 +109,14 @@ async def test_past_usage_names_only_visible_users(master, monkeypatch):
     call = Call(type=Call.GET_USAGE_REPORT, get_usage_report={"by": "role"})
     report = (await master.service.answer(call, caller)).get_usage_report
     assert report.rows[0].past_usage[0].scalar.value == 3
+
+
+async def test_past_usage_of_an_accounts_principal_goes_to_the_accounts_row(master, monkeypatch):
+    c = master.world.cluster
+    c.past_usage = UsageMeans(60.0)
+    c.past_usage.published = {("ml/a", "@ann"): {"cpus": 3000}}
+    report = history_pb2.Usage(rows=[{"name": "ann"}])
+    monkeypatch.setattr(master.service.queries._history, "usage", AsyncMock(return_value=report))
+    call = Call(type=Call.GET_USAGE_REPORT, get_usage_report={"by": "user"})
+    report = (await master.service.answer(call, caller_without())).get_usage_report
+    assert report.rows[0].past_usage[0].scalar.value == 3

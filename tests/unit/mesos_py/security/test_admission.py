@@ -91,6 +91,7 @@ def test_open_stream_outlasts_the_certificate_but_not_the_account(required):
         *({"host": []}, {"hosts": "h1"}, {"groups": ["lab"]}, {"revoked": ["@ann"]}),
         *({"groups": {"lab": role}} for role in ("", "{name}", "lab/%", "a b", 1)),
         *({"lifetime_seconds": each} for each in (0, "1h", 10**7)),
+        {"deny_gpus": "maybe"},
     ],
 )
 def test_invalid_section_is_refused_with_its_path(section):
@@ -121,6 +122,9 @@ def test_commands_add_revoke_and_remove_and_keep_what_is_not_named(tmp_path):
     assert first == Admission(
         ("h1", "h2"), {"lab": "eng", "domain users": "domain_users/{user}"}, (), 3600
     )
+    assert security("admit", "--deny-gpus").denies_gpus
+    assert security("admit", "lab").denies_gpus
+    assert security("admit", "--allow-gpus") == first
     assert security("revoke", "@ann", "--force").revoked == ("ann",)
     assert security("admit", "@ann", "lab") == first
     for bad in (["@ann"], ["lab="], ["=x"], ["--remove", "x"], ["--remove"], ["--valid-for=8d"]):

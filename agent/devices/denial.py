@@ -1,0 +1,74 @@
+"""Follow the policy's switch that denies the GPUs to the logins of admitted accounts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import pwd
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from agent.core.resources import denied_gpus
+from agent.core.state.device_pool import DevicePool
+from mesos_py.errors import MesosPyError
+from mesos_py.host.gpu_denial import TASK_GID, GpuDenial
+from mesos_py.security.guard import Guard
+from mesos_py.security.logins.admission import Admission
+from mesos_py.telemetry import logs
+
+log = logs.get("agent.devices")
+
+# The driver can create a node at any time, and an exempt task can end.
+_CHECK_S: Final = 5.0
+
+
+class DenialKeeper:
+    """Keeps the host's `GpuDenial` in step with the policy and with the agent's GPUs."""
+
+    def __init__(self, denial: GpuDenial, pool: DevicePool) -> None:
+        self._denial, self._pool = denial, pool
+        if denial.exists:
+            # The nodes are still denied, and a task may start before the first update.
+            pool.gpu_group = TASK_GID
+
+    async def run(self, guard: Guard) -> None:
+        """Update the host after each change of the policy, and periodically, until cancelled."""
+        changed, problem = asyncio.Event(), ""
+        guard.on_acls_changed(changed.set)
+        while True:
+            changed.clear()
+            try:
+                await self.update(guard.policy.authorizer.admission)
+                problem = ""
+            except (MesosPyError, OSError) as error:
+                if problem != str(error):
+                    log.error("cannot change the access of logins to the GPUs", error=error)
+                problem = str(error)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_CHECK_S):
+                    await changed.wait()
+
+    async def update(self, admission: Admission) -> None:
+        """Deny or allow the GPUs. Raises MesosPyError or OSError."""
+        pool = self._pool
+        if not (admission.denies_gpus and pool.measured):
+            await asyncio.to_thread(self._denial.remove)
+            pool.gpu_group = None
+            return
+        await asyncio.to_thread(self._denial.create_group)
+        # From here on, each task either gets the group or is already among the holders.
+        pool.gpu_group = TASK_GID
+        nodes = denied_gpus.nodes(pool)
+        await asyncio.to_thread(self._apply, admission.groups, nodes)
+
+    def _apply(self, groups: Collection[str], nodes: denied_gpus.Nodes) -> None:
+        uids = {path: _uids(users) for path, users in nodes.exempt.items()}
+        self._denial.apply(groups, uids, keep=not nodes.is_complete)
+
+
+def _uids(users: Iterable[str]) -> list[int]:
+    found = []
+    for name in users:
+        with contextlib.suppress(KeyError):
+            found.append(pwd.getpwnam(name).pw_uid)
+    return found
