@@ -350,7 +350,7 @@ class AgentFlags(
         help="Maximum number of completed tasks to keep in memory; does not affect their sandboxes",
     )
     history_max_size_bytes: int = flag(
-        128 * 1024 * 1024,
+        512 * 1024 * 1024,
         kind=flags.size_bytes,
         check=at_least(1024 * 1024),
         group="Tasks and executors",

@@ -324,7 +324,7 @@ class MasterFlags(
         help="Maximum number of completed tasks kept in memory per framework",
     )
     history_max_size_bytes: int = flag(
-        1024**3,
+        4 * 1024**3,
         kind=config.size_bytes,
         check=at_least(0),
         group="Frameworks",

@@ -53,6 +53,8 @@ _USAGE_FIELDS: Final = (
 # The protobuf tag of `Task.pause`. If a row's `details` lacks these bytes, the task never lent
 # its CPUs, so the row does not have to be parsed.
 _PAUSE_TAG: Final = pb.Task(pause=pb.TaskPause()).SerializeToString()[:-1].hex()
+# The fraction 1 in the result of `_gpu_use`.
+_WHOLE: Final = 1_000_000_000
 _JOIN: Final = "CROSS JOIN profiles USING (profile)"
 _NEXT_PERIOD: Final = f"""SELECT {OWN_PERIOD} FROM launches INDEXED BY by_launch
     WHERE {OWN_PERIOD} > period ORDER BY {OWN_PERIOD} LIMIT 1"""
@@ -137,7 +139,7 @@ def usage(
     )
     db.create_function("lost_work", 1, _lost_work, deterministic=True)
     db.create_function("paused_part", 2, _paused_part, deterministic=True)
-    db.create_function("gpus_for", 3, _gpus_for, deterministic=True)
+    db.create_function("gpu_use", 2, _gpu_use, deterministic=True)
     db.create_function("outside_gpus", 1, _outside_gpus, deterministic=True)
     # Outside use has no role. The name of a role cannot contain a space.
     by_role = f"CASE WHEN {OUTSIDE} THEN user || ' (outside)' ELSE role END"
@@ -147,8 +149,7 @@ def usage(
         CASE state WHEN {TASK_KILLED} THEN lost_work(details) ELSE 0 END AS lost,
         CASE WHEN instr(details, x'{_PAUSE_TAG}') THEN paused_part(details, ended - launched)
             ELSE 0 END AS paused,
-        CASE WHEN gpus THEN min(gpus, gpus_for(0, details, ended - launched)) END AS measured,
-        CASE WHEN gpus THEN min(gpus, gpus_for(1, details, ended - launched)) END AS busy,
+        CASE WHEN gpus THEN gpu_use(details, (ended - launched) * gpus / {MILLI}) END AS used,
         max(0, min(ended, :until) - max(launched, :since)) / 3600.0 / {MILLI} AS hours"""
     where = f"""ended > :since AND launched <= :until AND kind != {REJECTED}
         AND {_visible(db, caller, users)}"""
@@ -158,7 +159,8 @@ def usage(
             sum(lost), total(lost * (1 - paused) * cpus * hours),
             total(lost * mem * hours) / 1024, total(lost * gpus * hours),
             total(paused * hours) * {MILLI}, total(paused * cpus * hours),
-            sum(measured * hours), sum(busy * hours), total(outside * hours)
+            sum(hours * gpus * (used >> 32)) / {_WHOLE},
+            sum(hours * gpus * (used & 0xFFFFFFFF)) / {_WHOLE}, total(outside * hours)
         FROM (
             SELECT {columns} FROM launches {_JOIN}
             WHERE {where} AND id >= {first_id(query.since)} AND id NOT IN (SELECT id {both})
@@ -183,12 +185,18 @@ def _paused_part(details: bytes, length_s: float) -> float:
     return min(paused_s / length_s, 1.0) if paused_s > 0 and length_s > 0 else 0.0
 
 
-def _gpus_for(is_busy: bool, details: bytes, length_s: float) -> float | None:
-    """Return an ended task's mean number of busy or of measured GPUs, in thousandths."""
-    used = [pb.TaskStatus(), *pb.Task.FromString(details).statuses][-1].total_usage
-    seconds = used.gpu_busy_seconds if is_busy else used.gpu_measured_seconds
-    is_known = used.gpu_measured_seconds > 0 and seconds >= 0 and length_s > 0
-    return MILLI * seconds / length_s if is_known else None
+def _gpu_use(details: bytes, allocated_s: float) -> int | None:
+    """Return the measured and the busy fraction of an ended task's GPU seconds.
+
+    Both are packed into one number, because parsing each task twice would double a report's time.
+    """
+    if not (statuses := pb.Task.FromString(details).statuses) or allocated_s <= 0:
+        return None
+    used = statuses[-1].total_usage
+    measured, busy = used.gpu_measured_seconds / allocated_s, used.gpu_busy_seconds / allocated_s
+    if not (measured > 0 and busy >= 0):
+        return None
+    return round(min(measured, 1.0) * _WHOLE) << 32 | round(min(busy, 1.0) * _WHOLE)
 
 
 def _outside_gpus(details: bytes) -> float:
