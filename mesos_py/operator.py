@@ -194,16 +194,25 @@ class OperatorClient(leader_client.LeaderClient):
         return self.execute(call).get_task_history
 
     def usage_report(
-        self, by: str = "role", *, since: float = 0.0, until: float | None = None
+        self,
+        by: str = "role",
+        *,
+        since: float = 0.0,
+        until: float | None = None,
+        wait_s: float = 0.0,
     ) -> history_pb2.Usage:
         """Return the resource hours allocated to each "role" or "user" between two Unix times.
 
         The result's `coverage` field lists any gaps in the history. Raises Conflict if the master
-        has no usable history.
+        has no usable history. `wait_s` extends the timeout, for a report over a long period.
         """
         query = history_pb2.UsageQuery(by=by, since=since, until=until)
         call = pb.Call(type=pb.Call.GET_USAGE_REPORT, get_usage_report=query)
-        return self.execute(call).get_usage_report
+        if not wait_s:
+            return self.execute(call).get_usage_report
+        return self._call_leader(
+            lambda stub, share_s: self._execute(call, stub, self._capped(share_s + wait_s))
+        ).get_usage_report
 
     def roles(self) -> list[types_pb2.Role]:
         """Return the roles known to the master."""

@@ -46,8 +46,9 @@ _HEADER: Final = (
 _NOTICE: Final = """\
 case $- in *i*)
     if [ -t 1 ] && [ -z "${{MESOS_CONTAINER_ID-}}" ] && [ "$(id -u)" != 0 ]; then
-        case " $(id -G) " in {patterns})
-            echo "This login cannot use the GPUs. To get one, run: mesos-py shell --gpus 1"
+        case " $(id -G) " in
+        *" {task_gid} "*) ;;
+        {patterns}) echo "This login cannot use the GPUs. Run: mesos-py shell --gpus 1"
         esac
     fi
 esac
@@ -112,7 +113,8 @@ class GpuDenial:
         self._change_nodes(old, gids, wanted)
         self._write(BOOT_FILE, "".join(self._boot_lines(path, shared) for path in sorted(wanted)))
         patterns = "|".join(f'*" {gid} "*' for gid in gids.values())
-        self._write(NOTICE_FILE, _NOTICE.format(patterns=patterns) if wanted and gids else "")
+        notice = _NOTICE.format(task_gid=TASK_GID, patterns=patterns)
+        self._write(NOTICE_FILE, notice if wanted and gids else "")
 
     def remove(self) -> None:
         """Undo every change."""

@@ -157,6 +157,7 @@ def test_boot_denies_the_gpus_before_the_driver_and_the_agent_start(host):
         ("-ic", [LAB.gr_gid], {}, True),
         ("-c", [LAB.gr_gid], {}, False),
         ("-ic", [], {}, False),
+        ("-ic", [LAB.gr_gid, TASK_GID], {}, False),
         ("-ic", [LAB.gr_gid], {"MESOS_CONTAINER_ID": "c"}, False),
     ],
 )

@@ -23,6 +23,9 @@ _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
 _LOSSES: Final = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
 _PAUSES: Final = ("paused_hours", "paused_cpu_hours")
 _GPU_USE: Final = ("measured_gpu_hours", "busy_gpu_hours")
+# The master reads all tasks since --since, which can be millions in a year.
+_LONG_WINDOW_S: Final = 31 * 86_400
+_LONG_WAIT_S: Final = 60.0
 _OUTSIDE: Final = "outside_gpu_hours"
 _PAST: Final = {"past_cpus": "cpus", "past_mem_mb": "mem", "past_gpus": "gpus"}
 
@@ -74,7 +77,8 @@ def command(
     until_s = None if until is None else history.moment("--until", until)
     if since_s >= min(time.time(), math.inf if until_s is None else until_s):
         raise InvalidValue("--since", since, "must be in the past, and before --until")
-    report = client.usage_report(by, since=since_s, until=until_s)
+    wait_s = _LONG_WAIT_S if time.time() - since_s > _LONG_WINDOW_S else 0.0
+    report = client.usage_report(by, since=since_s, until=until_s, wait_s=wait_s)
     complete, has_past = not report.coverage.gaps, report.HasField("usage_half_life_seconds")
     rows: list[Row] = [
         {
