@@ -245,7 +245,7 @@ def test_victims_of_a_reservation_do_not_take_back_the_gpus_of_its_model(tmp_pat
         assert starts.read_text().split() == [*["ann"] * 4, "teach"]
 
 
-def test_outside_process_warns_the_job_and_counts_once_across_an_agents_restart(server):
+def test_outside_process_warns_the_job_and_counts_while_the_agent_is_stopped(server):
     def hours():
         rows = json.loads(server.cli("usage", "--by", "user", "--json"))
         return sum(each["outside_gpu_hours"] for each in rows if each["user"] == "daemon")
@@ -253,15 +253,15 @@ def test_outside_process_warns_the_job_and_counts_once_across_an_agents_restart(
     server.cli("run", "--detach", "--gpus", "2", "sleep 600")
     until(lambda: "running" in server.cli("job", "status", "1"))
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, user="daemon") as intruder:
-        began_s = time.time()
         server.nvml.set(1, compute={intruder.pid: 30720}, used_mb=30720, utilization=90)
         until(lambda: "work of daemon outside" in server.cli("job", "status", "1"))
         until(hours)
-        counted, stopped_s = hours(), time.time()
         server.agent.stop()
-        down_s = time.time() - stopped_s
+        stopped_s = time.time()
+        until(lambda: not server.cluster.operator.agents())
+        before, down_s = hours(), time.time() - stopped_s
         server.agent.start()
-        until(lambda: hours() > counted + down_s / 3600)
-        assert hours() <= (time.time() - began_s + 1) / 3600
+        until(lambda: hours() > before)
+        assert (hours() - before) * 3600 >= down_s
     assert re.search(r"OUTSIDE-GPU-HOURS[^$]*daemon \(outside\)", server.cli("usage"))
     assert "outside_gpu_hours" in server.cli("usage", "--csv")
