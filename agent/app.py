@@ -93,7 +93,10 @@ class AgentDaemon:
             )
             shutdown.started = True
             tasks = background.BackgroundTasks(stack, shutdown)
+            if base.devices.settings.measured:
+                parts.core.state.devices.outside = await base.history.latest_outside_use()
             background.monitor_health(tasks, base, parts, registration)
+            background.deny_gpus_to_logins(tasks, base, parts)
             background.govern(tasks, base, parts)
             background.serve_logins(tasks, base, parts)
             state = parts.core.state

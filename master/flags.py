@@ -324,14 +324,14 @@ class MasterFlags(
         help="Maximum number of completed tasks kept in memory per framework",
     )
     history_max_size_bytes: int = flag(
-        1024**3,
+        4 * 1024**3,
         kind=config.size_bytes,
         check=at_least(0),
         group="Frameworks",
         help="Maximum size of the task history in the work directory; 0 disables the history",
     )
     history_max_age_s: float = flag(
-        90 * 86_400.0,
+        366 * 86_400.0,
         kind=config.duration_s,
         check=at_least(1),
         group="Frameworks",

@@ -23,6 +23,10 @@ _HOURS = ("cpu_hours", "mem_gb_hours", "gpu_hours")
 _LOSSES: Final = ("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours")
 _PAUSES: Final = ("paused_hours", "paused_cpu_hours")
 _GPU_USE: Final = ("measured_gpu_hours", "busy_gpu_hours")
+# The master reads all tasks since --since, which can be millions in a year.
+_LONG_WINDOW_S: Final = 31 * 86_400
+_LONG_WAIT_S: Final = 60.0
+_OUTSIDE: Final = "outside_gpu_hours"
 _PAST: Final = {"past_cpus": "cpus", "past_mem_mb": "mem", "past_gpus": "gpus"}
 
 
@@ -59,6 +63,7 @@ def command(
     CPU-HOURS exclude the time that tasks lent CPUs, which PAUSED-HOURS show. With the master's
     --usage-half-life, PAST-USAGE is the current mean that affects shares, whatever the window.
     GPU-USE is the mean utilization of the GPUs of tasks that have ended.
+    OUTSIDE-GPU-HOURS are the use of GPUs outside the cluster, as over SSH or from cron.
 
     Running tasks and executors' own resources count, and only time within the window does. If
     the history lacks part of the window, the command says why and exits with status 5.
@@ -72,7 +77,8 @@ def command(
     until_s = None if until is None else history.moment("--until", until)
     if since_s >= min(time.time(), math.inf if until_s is None else until_s):
         raise InvalidValue("--since", since, "must be in the past, and before --until")
-    report = client.usage_report(by, since=since_s, until=until_s)
+    wait_s = _LONG_WAIT_S if time.time() - since_s > _LONG_WINDOW_S else 0.0
+    report = client.usage_report(by, since=since_s, until=until_s, wait_s=wait_s)
     complete, has_past = not report.coverage.gaps, report.HasField("usage_half_life_seconds")
     rows: list[Row] = [
         {
@@ -87,12 +93,14 @@ def command(
                 for key, name in _PAST.items()
             },
             **{n: round(getattr(each, n), 9) if each.HasField(n) else None for n in _GPU_USE},
+            _OUTSIDE: round(each.outside_gpu_hours, 9),
         }
         for each in report.rows
     ]
     if as_csv:
         output.show_csv(
-            rows, [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST, *_GPU_USE]
+            rows,
+            [by, "tasks", *_HOURS, "complete", *_LOSSES, *_PAUSES, *_PAST, *_GPU_USE, _OUTSIDE],
         )
     else:
         columns = [
@@ -104,6 +112,8 @@ def command(
         ]
         if any(row["gpu_hours"] for row in rows):
             columns += _hours_column("lost_gpu_hours"), Column("GPU-USE", _gpu_use, right=True)
+        if any(row[_OUTSIDE] for row in rows):
+            columns.append(_hours_column(_OUTSIDE))
         if any(row["paused_hours"] for row in rows):
             columns.append(_hours_column("paused_hours"))
         if has_past:
