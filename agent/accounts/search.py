@@ -11,7 +11,6 @@ import contextlib
 import pwd
 import sys
 from asyncio.subprocess import DEVNULL, PIPE
-from pathlib import Path
 from typing import Final
 
 from agent.accounts import database
@@ -19,7 +18,6 @@ from agent.os_level.users import Users
 from mesos_py.errors import Refused
 from mesos_py.v1.inspection_pb2 import Account, AccountQuery, Accounts
 
-PASSWD: Final = Path("/etc/passwd")
 TIMEOUT_S: Final = 20.0
 _EXIT_WAIT_S: Final = 2.0
 _NO_SWITCH: Final = "--no-switch-user"
@@ -63,7 +61,8 @@ def answer(query: AccountQuery, users: Users) -> Accounts:
     """Describe the accounts that a query names or implies. Blocks."""
     members, unknown_groups = database.members_of(query.groups)
     found = Accounts(unknown_groups=unknown_groups)
-    local = {line.partition(":")[0] for line in PASSWD.read_text(errors="replace").splitlines()}
+    lines = database.PASSWD.read_text(errors="replace").splitlines()
+    local = {line.partition(":")[0] for line in lines}
     for name in dict.fromkeys([*query.names, *members]):
         account = found.accounts.add(name=name, is_local=name in local, groups=members.get(name))
         _try_launch(account, users)

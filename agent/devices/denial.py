@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import pwd
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from typing import Final
 
+from agent.accounts import database
 from agent.core.resources import denied_gpus
 from agent.core.state.device_pool import DevicePool
 from mesos_py.errors import MesosPyError
 from mesos_py.host.gpu_denial import TASK_GID, GpuDenial
 from mesos_py.security.guard import Guard
-from mesos_py.security.logins.admission import Admission
+from mesos_py.security.logins.admission import EVERYONE, Admission
+from mesos_py.security.logins.names import PREFIX
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.devices")
@@ -59,10 +61,15 @@ class DenialKeeper:
         # From here on, each task either gets the group or is already among the holders.
         pool.gpu_group = TASK_GID
         nodes = denied_gpus.nodes(pool)
-        await asyncio.to_thread(self._apply, admission.groups, nodes)
+        await asyncio.to_thread(self._apply, admission, nodes)
 
-    def _apply(self, groups: Collection[str], nodes: denied_gpus.Nodes) -> None:
+    def _apply(self, admission: Admission, nodes: denied_gpus.Nodes) -> None:
         uids = {path: _uids(users) for path, users in nodes.exempt.items()}
+        groups = [each for each in admission.groups if each != EVERYONE]
+        if EVERYONE in admission.groups:
+            # No Unix group has everyone, so each person's primary group stands in.
+            known = (name for name, own in admission.accounts.items() if EVERYONE in own)
+            groups += (PREFIX + name for name in sorted({*database.local_people(), *known}))
         self._denial.apply(groups, uids, keep=not nodes.is_complete)
 
 

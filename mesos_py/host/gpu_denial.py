@@ -14,6 +14,7 @@ import contextlib
 import grp
 import json
 import os
+import pwd
 import re
 import stat
 import subprocess
@@ -96,7 +97,8 @@ class GpuDenial:
     ) -> None:
         """Deny `nodes` to `groups`. Each node maps to user IDs that keep their access to it.
 
-        With `keep`, nodes that were denied earlier stay denied too.
+        The name "@ann" stands for the primary group of the account ann. With `keep`, nodes that
+        were denied earlier stay denied too.
         """
         old = self._load()
         gids = {name: gid for name in groups if (gid := _gid(name, old.gids)) is not None}
@@ -112,7 +114,7 @@ class GpuDenial:
         wanted = {path: entries for path, entries in wanted.items() if Path(path).is_char_device()}
         self._change_nodes(old, gids, wanted)
         self._write(BOOT_FILE, "".join(self._boot_lines(path, shared) for path in sorted(wanted)))
-        patterns = "|".join(f'*" {gid} "*' for gid in gids.values())
+        patterns = "|".join(f'*" {gid} "*' for gid in sorted(set(gids.values())))
         notice = _NOTICE.format(task_gid=TASK_GID, patterns=patterns)
         self._write(NOTICE_FILE, notice if wanted and gids else "")
 
@@ -206,6 +208,6 @@ class GpuDenial:
 
 def _gid(name: str, earlier: Mapping[str, int]) -> int | None:
     try:
-        return grp.getgrnam(name).gr_gid
+        return pwd.getpwnam(name[1:]).pw_gid if name.startswith("@") else grp.getgrnam(name).gr_gid
     except KeyError:
         return earlier.get(name)

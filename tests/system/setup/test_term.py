@@ -57,6 +57,12 @@ def start_on_one_server(lab):
     report = lab.sh("ops", f"sudo /{VENV}/bin/mesos-py setup here", on="gpu1")
     assert "Time limit of the role lab: at most 2w." in report
     assert lab["gpu1"].sh(DAEMON_PIDS) == daemons
+    lab.follow("../guides/gpus.md", "Deny GPUs to logins")
+    use_gpus = "true </dev/nvidia0 </dev/nvidia1"
+    until(lambda: "Permission denied" in lab.attempt("cleo", use_gpus, on="gpu1").stderr)
+    lab.sh("cleo", f"mesos-py run --gpus 2 '{use_gpus}'", on="gpu1")
+    lab.sh("ops", "sudo mesos-py security admit --allow-gpus", on="gpu1")
+    until(lambda: lab.attempt("cleo", use_gpus, on="gpu1").returncode == 0)
     assert "not authorized" in refusal(lab, "ann", "mesos-py drain gpu1", on="gpu1")
     assert "with sudo" in refusal(lab, "ann", "mesos-py security admit x", on="gpu1")
 

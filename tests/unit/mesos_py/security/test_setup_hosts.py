@@ -6,14 +6,14 @@ from dataclasses import replace
 import pytest
 
 from mesos_py.cli.commands.setup.hosts import release, summary
-from mesos_py.cli.commands.setup.hosts.ssh import Local
-from mesos_py.errors import Unavailable
-from mesos_py.security.logins.admission import Admission
 from mesos_py.cli.commands.setup.hosts.facts import Facts
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
+from mesos_py.cli.commands.setup.hosts.ssh import Local
 from mesos_py.cli.commands.setup.own_name import with_address
 from mesos_py.cli.main import run
+from mesos_py.errors import Unavailable
 from mesos_py.formats import UnsupportedFormat
+from mesos_py.security.logins.admission import Admission
 from tools.archive.binaries import unmet_needs
 
 RELEASE = release.Release("0.5.0", "abc", "x86_64", 100)

@@ -42,6 +42,8 @@ def _policy(admission: Admission, roles: Mapping[str, Mapping[str, Any]]) -> Ite
         yield f"  Time limit of the role {name}: {', '.join(limits) or 'none'}."
         reclaim = f"go to waiting work after {idle}" if idle else "stay with their job"
         yield f"  Idle GPUs of the role {name}: {reclaim}."
+    outside = "denied" if admission.denies_gpus else "allowed, and counted in `mesos-py usage`"
+    yield f"  GPUs over plain SSH: {outside}."
     yield "To set a time limit and reclaim idle GPUs:"
     for name in names or ["ROLE"]:
         yield f"  sudo mesos-py roles set {shlex.quote(name)} {_LIMITS}"
