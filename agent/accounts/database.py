@@ -11,17 +11,15 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
+from agent.os_level.people import is_person
 from mesos_py.errors import Forbidden, InvalidValue
 from mesos_py.security.logins.admission import EVERYONE, Admission
 from mesos_py.security.logins.names import checked_account
 from mesos_py.security.logins.vouching import Report
 from mesos_py.v1.security_pb2 import Account
 
-PASSWD: Final = Path("/etc/passwd")
 SHADOW: Final = Path("/etc/shadow")
 _NO_SHELL: Final = ("/nologin", "/false")
-# Lower user IDs belong to services, such as `postgres`, on all common distributions.
-_FIRST_PERSONAL_UID: Final = 1000
 # Stands for the group EVERYONE among group IDs.
 _EVERYONE_ID: Final = -1
 
@@ -75,7 +73,7 @@ def members_of(groups: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
             each.pw_name
             for each in pwd.getpwall()
             if each.pw_gid in ids.values()
-            or (EVERYONE in ids and _is_personal(each.pw_name, each.pw_uid))
+            or (EVERYONE in ids and is_person(each.pw_name, each.pw_uid))
         )
     members = {}
     for name in dict.fromkeys(names):
@@ -85,22 +83,12 @@ def members_of(groups: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
     return members, [each for each in groups if each not in ids]
 
 
-def local_people() -> list[str]:
-    """Return the personal accounts in /etc/passwd, which a slow directory server cannot delay."""
-    rows = [line.split(":") for line in PASSWD.read_text(errors="replace").splitlines()]
-    return [r[0] for r in rows if len(r) > 2 and r[2].isdecimal() and _is_personal(r[0], int(r[2]))]
-
-
 def _group_ids(names: Iterable[str]) -> dict[str, int]:
     found = {}
     for name in names:
         with contextlib.suppress(KeyError):
             found[name] = _EVERYONE_ID if name == EVERYONE else grp.getgrnam(name).gr_gid
     return found
-
-
-def _is_personal(name: str, uid: int) -> bool:
-    return uid >= _FIRST_PERSONAL_UID and name != "nobody"
 
 
 def _expired() -> set[str]:
@@ -122,6 +110,6 @@ def _groups_of(entry: pwd.struct_passwd, ids: dict[str, int], expired: set[str])
         raise Forbidden(f"the account {entry.pw_name} has the shell {entry.pw_shell}")
     # Ask the database, because a process keeps the groups that it had when it started.
     own = os.getgrouplist(entry.pw_name, entry.pw_gid)
-    if _is_personal(entry.pw_name, entry.pw_uid):
+    if is_person(entry.pw_name, entry.pw_uid):
         own.append(_EVERYONE_ID)
     return [name for name, gid in ids.items() if gid in own]

@@ -14,6 +14,7 @@ from asyncio.subprocess import DEVNULL, PIPE
 from typing import Final
 
 from agent.accounts import database
+from agent.os_level.people import local_accounts
 from agent.os_level.users import Users
 from mesos_py.errors import Refused
 from mesos_py.v1.inspection_pb2 import Account, AccountQuery, Accounts
@@ -61,8 +62,7 @@ def answer(query: AccountQuery, users: Users) -> Accounts:
     """Describe the accounts that a query names or implies. Blocks."""
     members, unknown_groups = database.members_of(query.groups)
     found = Accounts(unknown_groups=unknown_groups)
-    lines = database.PASSWD.read_text(errors="replace").splitlines()
-    local = {line.partition(":")[0] for line in lines}
+    local = local_accounts()
     for name in dict.fromkeys([*query.names, *members]):
         account = found.accounts.add(name=name, is_local=name in local, groups=members.get(name))
         _try_launch(account, users)

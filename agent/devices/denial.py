@@ -8,9 +8,9 @@ import pwd
 from collections.abc import Iterable
 from typing import Final
 
-from agent.accounts import database
 from agent.core.resources import denied_gpus
 from agent.core.state.device_pool import DevicePool
+from agent.os_level.people import is_person, local_accounts
 from mesos_py.errors import MesosPyError
 from mesos_py.host.gpu_denial import TASK_GID, GpuDenial
 from mesos_py.security.guard import Guard
@@ -69,7 +69,8 @@ class DenialKeeper:
         if EVERYONE in admission.groups:
             # No Unix group has everyone, so each person's primary group stands in.
             known = (name for name, own in admission.accounts.items() if EVERYONE in own)
-            groups += (PREFIX + name for name in sorted({*database.local_people(), *known}))
+            local = (name for name, uid in local_accounts().items() if is_person(name, uid))
+            groups += (PREFIX + name for name in sorted({*local, *known}))
         self._denial.apply(groups, uids, keep=not nodes.is_complete)
 
 
