@@ -7,6 +7,7 @@ import datetime
 import json
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -50,6 +51,11 @@ def replace_directory(
     if acls:
         write_durably(authority.policy / ACLS_FILE, f"{acls}\n".encode())
         authority.grant(ADMIN, grants.ADMIN)
+    if master is None and (admission := authority.authorizer().admission).hosts:
+        # The lost master was a login host, and the new one takes its place.
+        agents = (each for each in targets if "agent" in each.kinds)
+        hosts = [e.agent_name for e in agents if "master" in e.kinds or e.name in admission.hosts]
+        authority.set_admission(replace(admission, hosts=hosts))
 
 
 def forget_cluster(target: Target, kind: str) -> None:

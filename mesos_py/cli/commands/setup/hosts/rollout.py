@@ -180,8 +180,10 @@ class Rollout:
         verb = "check" if target.facts.settings(kind) else "set up"
         if kind == "master" and self._plan.old_master is not None:
             return f"take over the master from {self._plan.old_master.name}"
-        if verb == "check" and (kind == "agent" or self._request.new_keys):
-            verb = "reconnect" if self._needs_agent_token(target) else verb
+        if verb == "check" and self._request.new_keys:
+            verb = "replace the keys of"
+        elif verb == "check" and kind == "agent" and self._needs_agent_token(target):
+            verb = "reconnect"
         if target.facts.other_program(kind, self._release):
             verb = "roll back" if self._request.rollback else "upgrade"
         flags = ", ".join(self._flags(target, kind))

@@ -30,7 +30,7 @@ from mesos_py.security.directory.configs import is_loopback
 from mesos_py.security.directory.names import checked_host
 
 LOST_MASTER: Final = (
-    'if the master is lost, see "Replace the keys" in docs/operations/administrators.md'
+    'if the master is lost, see "Replace a lost master" in docs/operations/administrators.md'
 )
 
 
