@@ -154,7 +154,10 @@ def test_new_keys_recover_a_cluster_from_lost_keys_and_from_a_lost_master(tmp_pa
         copy = "sudo cat /saved | ssh gpu3 'cat >cluster.backup'"
         lab.sh("ops", f"sudo mesos-py registry backup /saved; {copy}", on="gpu1")
         lab["gpu1"].power_off()
-        lab.follow("administrators.md", "Replace a lost master", master="gpu3")
+        errors = refusal(lab, "ops", "sudo mesos-py setup hosts gpu3 gpu2 --new-keys", on="gpu3")
+        assert "registry restore" in errors
+        for command in ("registry restore cluster.backup", "gone gpu1 --yes"):
+            lab.sh("ops", f"sudo mesos-py {command}", on="gpu3")
         assert "The cluster is ready" in lab.sh("ops", "sudo mesos-py setup hosts", on="gpu3")
         until(lambda: "train" in lab.attempt("ann", "mesos-py queue", on="gpu3").stdout)
         lab.sh("ann", "ssh gpu2 touch end; mesos-py job wait train", on="gpu3")

@@ -58,11 +58,8 @@ def set_up(
                 raise Unavailable(f"{failed} failed; fix the cause and repeat the command")
             rollout.publish_masters(connect)
             admin.wait_for_agents(agents)
-        if request.new_keys and (absent := " ".join(admin.absent_agents(agents))):
-            raise Unavailable(
-                f"the agents {absent} are cut off; repeat the command now and also name them, or "
-                "remove those that no longer exist with `mesos-py gone`"
-            )
+        if request.new_keys:
+            _require_recovery(plan, admin.absent_agents(agents))
         _finish(request, plan, logins, admin, keys)
 
 
@@ -116,6 +113,21 @@ def _require_admin(request: Request) -> None:
         raise Refused(
             f"this command needs the identity {ADMIN}, which has lost its rights; on a master, "
             f"run `sudo mesos-py security issue user {ADMIN} --admin`"
+        )
+
+
+def _require_recovery(plan: Plan, absent: Sequence[str]) -> None:
+    """Raise Unavailable if the cluster is still incomplete under its new keys."""
+    if absent:
+        raise Unavailable(
+            f"the agents {' '.join(absent)} are cut off; repeat the command now and also name "
+            "them, or remove those that no longer exist with `mesos-py gone`"
+        )
+    facts = [each.facts for each in plan.targets]
+    if any(e["agent.joined"] for e in facts) and not any(e.settings("master") for e in facts):
+        raise Unavailable(
+            "the new master starts no work yet; on that host, run `sudo mesos-py registry restore "
+            "FILE`, or without a backup `sudo mesos-py registry accept`"
         )
 
 
