@@ -14,6 +14,7 @@ from mesos_py.election.parse import parse_master, parse_where
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.json_client import JsonClient
 from mesos_py.model.job_credentials import TOKEN_VARIABLE
+from mesos_py.security import current_masters
 from mesos_py.security.identity import Identity
 
 NUMBER_VARIABLE: Final = "MESOS_PY_SUBMISSION"
@@ -43,7 +44,11 @@ def read(environ: Mapping[str, str], files: contextlib.ExitStack) -> tuple[int, 
             raise InvalidValue(name, "", "is set only in a task submitted with credential=True")
     if not (number := environ[NUMBER_VARIABLE]).isdecimal():
         raise InvalidValue(NUMBER_VARIABLE, number, "must be a number")
-    authorities, path = environ.get(CA_VARIABLE, ""), None
+    master, authorities, path = environ[MASTER_VARIABLE], environ.get(CA_VARIABLE, ""), None
+    if master.startswith(HTTPS) and (current := current_masters.of_task(environ)) is not None:
+        # The submitter may know masters that were added after this host was set up.
+        addresses = (*current.addresses, *master.removeprefix(HTTPS).split(","))
+        master, authorities = HTTPS + ",".join(dict.fromkeys(addresses)), current.ca
     if authorities not in ("", _SYSTEM):
         from mesos_py.base import syscalls
 
@@ -53,7 +58,7 @@ def read(environ: Mapping[str, str], files: contextlib.ExitStack) -> tuple[int, 
         os.write(descriptor, os.fsencode(f"{authorities}\n"))
         path = f"/proc/self/fd/{descriptor}"
     identity = Identity(ca_file=path, token=environ[TOKEN_VARIABLE], use_tls=bool(authorities))
-    return int(number), environ[MASTER_VARIABLE], identity
+    return int(number), master, identity
 
 
 def _location(master: str, operator: JsonClient) -> str:

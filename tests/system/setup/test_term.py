@@ -99,8 +99,14 @@ def retire_the_first_server(lab):
     (lab["gpu3"].root / broken).unlink()
     until(lambda: "train" in lab.attempt("ann", "mesos-py queue", on="gpu1").stdout)
 
+    # A Slurm job that was submitted to the old master starts a step through the new one.
+    lab["gpu2"].sh("mesos-py slurm install /usr/local/bin")
+    script = "until [ -e moved ]; do sleep 0.5; done; srun touch step"
+    lab.sh("ann", f"mesos-py slurm install bin; bin/sbatch -w gpu2 --wrap '{script}'", on="gpu1")
     lab.follow("administrators.md", "Move the master", "bob")
-    assert lab["gpu1"].sh("ls /etc/mesos-py").split() == ["agent", "agent.conf"]
+    lab.sh("ann", "touch moved", on="gpu2")
+    until((lab["gpu2"].root / "home/ann/step").exists)
+    assert lab["gpu1"].sh("ls /etc/mesos-py").split() == ["agent", "agent.conf", "current-masters.json"]
     assert "train" in lab.sh("ann", "mesos-py queue", on="gpu1")
     lab.follow("install.md", "Remove a server", "bob", master="gpu3")
     lab["gpu1"].power_off()

@@ -19,6 +19,8 @@ from mesos_py.config.flags import print_warning
 from mesos_py.errors import Conflict, InvalidValue, MasterUnreachable, Refused
 from mesos_py.host import task_limits
 from mesos_py.host.gpu_denial import GpuDenial
+from mesos_py.security import current_masters
+from mesos_py.security.current_masters import CurrentMasters
 from mesos_py.security.directory import configs
 from mesos_py.security.directory.ca import now
 from mesos_py.security.directory.names import checked_host
@@ -156,6 +158,8 @@ def _install(agent: Daemon, token: JoinToken | None, address: str | None, wait_s
     if not _is_as_good(host.read(agent.directory / CERT_FILE), reply):
         agent.write(agent.directory / CERT_FILE, reply.chain.encode(), private=False)
     agent.write_policy(reply.policy)
+    current = CurrentMasters(agent.settings["renew-from"], reply.ca, str(agent.work_dir.resolve()))
+    host.write(host.etc / current_masters.PATH.name, current.encode())
     learned = KnownMasters(agent.work_dir, agent.settings["master"]).learned
     if learned and set(learned.hosts) != set(reply.masters):
         agent.request_restart()
@@ -274,6 +278,7 @@ def _undo(agent: Daemon, *, force: bool) -> None:
     if denial.exists and host.announce("allow logins to use the GPUs"):
         denial.remove()
     own_name.restore(host, agent.settings.get("hostname", ""))
+    host.remove(host.etc / current_masters.PATH.name)
     host.remove(host.root / lookup.SOCKET.relative_to("/"))
     agent.uninstall()
 
