@@ -83,6 +83,15 @@ def members_of(groups: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
     return members, [each for each in groups if each not in ids]
 
 
+def groups_of(names: Sequence[str], groups: Sequence[str]) -> dict[str, list[str]]:
+    """Return which of `groups` each existing account is in, even if it cannot log in."""
+    ids, found = _group_ids(groups), {}
+    for name in names if ids else ():
+        with contextlib.suppress(KeyError):
+            found[name] = _memberships(pwd.getpwnam(name), ids)
+    return found
+
+
 def _group_ids(names: Iterable[str]) -> dict[str, int]:
     found = {}
     for name in names:
@@ -108,6 +117,10 @@ def _groups_of(entry: pwd.struct_passwd, ids: dict[str, int], expired: set[str])
         raise Forbidden("root cannot log in here; it is the administrator only on a master")
     if entry.pw_shell.endswith(_NO_SHELL):
         raise Forbidden(f"the account {entry.pw_name} has the shell {entry.pw_shell}")
+    return _memberships(entry, ids)
+
+
+def _memberships(entry: pwd.struct_passwd, ids: dict[str, int]) -> list[str]:
     # Ask the database, because a process keeps the groups that it had when it started.
     own = os.getgrouplist(entry.pw_name, entry.pw_gid)
     if is_person(entry.pw_name, entry.pw_uid):

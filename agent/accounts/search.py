@@ -61,6 +61,7 @@ class AccountSearch:
 def answer(query: AccountQuery, users: Users) -> Accounts:
     """Describe the accounts that a query names or implies. Blocks."""
     members, unknown_groups = database.members_of(query.groups)
+    members |= database.groups_of(query.names, query.groups)
     found = Accounts(unknown_groups=unknown_groups)
     local = local_accounts()
     for name in dict.fromkeys([*query.names, *members]):

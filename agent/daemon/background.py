@@ -92,7 +92,8 @@ def deny_gpus_to_logins(tasks: BackgroundTasks, base: Foundation, parts: Compone
     """Start following the policy's switch for the GPUs."""
     denial, pool = GpuDenial(base.work_dir), parts.core.state.devices
     if pool.measured or denial.exists:
-        tasks.run_essential("GPU denial", DenialKeeper(denial, pool).run(base.guard))
+        keeper = DenialKeeper(denial, pool, parts.core.state.info.hostname)
+        tasks.run_essential("GPU denial", keeper.run(base.guard))
 
 
 def govern(tasks: BackgroundTasks, base: Foundation, parts: Components) -> None:

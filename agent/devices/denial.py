@@ -27,8 +27,8 @@ _CHECK_S: Final = 5.0
 class DenialKeeper:
     """Keeps the host's `GpuDenial` in step with the policy and with the agent's GPUs."""
 
-    def __init__(self, denial: GpuDenial, pool: DevicePool) -> None:
-        self._denial, self._pool = denial, pool
+    def __init__(self, denial: GpuDenial, pool: DevicePool, hostname: str) -> None:
+        self._denial, self._pool, self._hostname = denial, pool, hostname.lower()
         if denial.exists:
             # The nodes are still denied, and a task may start before the first update.
             pool.gpu_group = TASK_GID
@@ -71,7 +71,9 @@ class DenialKeeper:
             known = (name for name, own in admission.accounts.items() if EVERYONE in own)
             local = (name for name, uid in local_accounts().items() if is_person(name, uid))
             groups += (PREFIX + name for name in sorted({*local, *known}))
-        self._denial.apply(groups, uids, keep=not nodes.is_complete)
+        # Outside its tasks, an account can use `mesos-py` only on a login host.
+        login_host = "" if self._hostname in admission.hosts else next(iter(admission.hosts), "")
+        self._denial.apply(groups, uids, keep=not nodes.is_complete, login_host=login_host)
 
 
 def _uids(users: Iterable[str]) -> list[int]:

@@ -49,7 +49,7 @@ case $- in *i*)
     if [ -t 1 ] && [ -z "${{MESOS_CONTAINER_ID-}}" ] && [ "$(id -u)" != 0 ]; then
         case " $(id -G) " in
         *" {task_gid} "*) ;;
-        {patterns}) echo "This login cannot use the GPUs. Run: mesos-py shell --gpus 1"
+        {patterns}) echo "This login cannot use the GPUs. Run{where}: mesos-py shell --gpus 1"
         esac
     fi
 esac
@@ -93,12 +93,17 @@ class GpuDenial:
         self._run("groupadd", "--gid", str(TASK_GID), accepted=_EXISTS)
 
     def apply(
-        self, groups: Collection[str], nodes: Mapping[str, Collection[int]], *, keep: bool = False
+        self,
+        groups: Collection[str],
+        nodes: Mapping[str, Collection[int]],
+        *,
+        keep: bool = False,
+        login_host: str = "",
     ) -> None:
         """Deny `nodes` to `groups`. Each node maps to user IDs that keep their access to it.
 
         The name "@ann" stands for the primary group of the account ann. With `keep`, nodes that
-        were denied earlier stay denied too.
+        were denied earlier stay denied too. The notice sends people to `login_host`, if any.
         """
         old = self._load()
         gids = {name: gid for name in groups if (gid := _gid(name, old.gids)) is not None}
@@ -115,7 +120,8 @@ class GpuDenial:
         self._change_nodes(old, gids, wanted)
         self._write(BOOT_FILE, "".join(self._boot_lines(path, shared) for path in sorted(wanted)))
         patterns = "|".join(f'*" {gid} "*' for gid in sorted(set(gids.values())))
-        notice = _NOTICE.format(task_gid=TASK_GID, patterns=patterns)
+        where = f" on {login_host}" if re.fullmatch(r"[\w.:-]+", login_host) else ""
+        notice = _NOTICE.format(task_gid=TASK_GID, patterns=patterns, where=where)
         self._write(NOTICE_FILE, notice if wanted and gids else "")
 
     def remove(self) -> None:

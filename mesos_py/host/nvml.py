@@ -62,7 +62,7 @@ _XIDS: Final = {
     140: "unrecovered ECC error",
 }
 _MAX_EVENTS: Final = 1000
-_MAX_PROCESSES: Final = 64
+_MAX_ANCESTORS: Final = 64
 # Desktop programs can have a compute context too. They use less GPU memory than this.
 _DESKTOP_BYTES: Final = 512 << 20
 # The programs that keep a context for as long as a desktop or MPS runs, by the start of their name.
@@ -160,7 +160,7 @@ class Reader:
         sizes = {each.pid: each.usedGpuMemory or 0 for each in users}
         computing = [
             _process(pid, size or None)
-            for pid, size in list(sizes.items())[:_MAX_PROCESSES]
+            for pid, size in sizes.items()
             if pid not in drawing or size >= _DESKTOP_BYTES
         ]
         return {
@@ -231,7 +231,7 @@ def _process(pid: int, memory_bytes: int | None) -> Json | None:
             Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19].decode()
         )
         found["marks"] = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")[:4096]
-        for each in family[:_MAX_PROCESSES]:
+        for each in family[:_MAX_ANCESTORS]:
             if container_id := each.environ().get("MESOS_CONTAINER_ID"):
                 found["marks"] += container_id[:255]
                 break

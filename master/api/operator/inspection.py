@@ -38,7 +38,9 @@ async def inspect(c: Cluster, channels: AgentChannels, policy: Authorizer | None
     names = await _admitted(calls, agents, admission, report)
     if policy is not None:
         report.from_rules.extend(sorted(run_as_users(policy) - names))
-    query = AccountQuery(names=sorted({*names, *report.from_rules}))
+    # An agent denies its GPUs by its own groups, so the accounts must be in them everywhere.
+    groups = admission.groups if admission.denies_gpus else ()
+    query = AccountQuery(names=sorted({*names, *report.from_rules}), groups=groups)
     hosts, answers = await asyncio.gather(
         asyncio.gather(*map(calls.inspect, agents)),
         asyncio.gather(*(calls.find_accounts(each, query) for each in agents)),
@@ -114,7 +116,8 @@ def _deviates(account: Account, usual: Account | None) -> bool:
     if usual is None:
         return False
     has_both = account.HasField("uid") and usual.HasField("uid")
-    return bool(account.problem) or (has_both and account.uid != usual.uid)
+    lacks_group = bool(usual.groups) and not account.groups
+    return bool(account.problem) or lacks_group or (has_both and account.uid != usual.uid)
 
 
 class _Calls:

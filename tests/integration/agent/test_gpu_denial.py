@@ -51,7 +51,7 @@ class Host:
     def start_agent(self):
         self.pool = DevicePool(DeviceSettings({"gpus": NVIDIA}), Resources.of(gpus=2))
         self.pool.inventory = Inventory(self.gpus)
-        self.keeper = DenialKeeper(GpuDenial(self.root / "work", self.root), self.pool)
+        self.keeper = DenialKeeper(GpuDenial(self.root / "work", self.root), self.pool, "gpu2")
 
     def update(self, admission):
         asyncio.run(self.keeper.update(admission))

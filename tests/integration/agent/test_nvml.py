@@ -57,6 +57,14 @@ async def test_reading_has_the_model_use_memory_and_computing_processes(nvml, mo
     assert (second.utilization, second.memory_used, second.error) == (7, None, "")
 
 
+async def test_reading_has_every_process_of_a_crowded_gpu(nvml, monitor):
+    # These IDs are above the kernel's limit, so they name no process of this machine.
+    pids = [*range(5_000_000, 5_000_200), os.getpid()]
+    nvml.set(0, compute=dict.fromkeys(pids, 9))
+    first, _ = await read_until(monitor)
+    assert [each.pid for each in first.processes] == pids
+
+
 async def test_reading_has_the_memory_and_the_highest_load_of_each_process(nvml, monitor):
     own = os.getpid()
     nvml.set(0, compute={own: 800, 1: 0}, loads=f"{own} 60 1 0 {own} 20")

@@ -106,7 +106,11 @@ def retire_the_first_server(lab):
     lab.follow("administrators.md", "Move the master", "bob")
     lab.sh("ann", "touch moved", on="gpu2")
     until((lab["gpu2"].root / "home/ann/step").exists)
-    assert lab["gpu1"].sh("ls /etc/mesos-py").split() == ["agent", "agent.conf", "current-masters.json"]
+    assert lab["gpu1"].sh("ls /etc/mesos-py").split() == [
+        "agent",
+        "agent.conf",
+        "current-masters.json",
+    ]
     assert "train" in lab.sh("ann", "mesos-py queue", on="gpu1")
     lab.follow("install.md", "Remove a server", "bob", master="gpu3")
     lab["gpu1"].power_off()

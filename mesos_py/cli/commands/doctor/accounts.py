@@ -10,6 +10,7 @@ from typing import Final
 from mesos_py.cli.commands.doctor.facts import Agent, Cluster, Unknown
 from mesos_py.cli.commands.doctor.findings import Finding
 from mesos_py.cli.commands.doctor.verdicts import OK, PROBLEM, SKIPPED, WARNING, Verdict, skipped
+from mesos_py.security.logins.admission import EVERYONE
 from mesos_py.v1.inspection_pb2 import Account, Report
 
 CHECK: Final = "accounts"
@@ -64,8 +65,15 @@ def _of_agent(
         yield Verdict(PROBLEM, text, "Run the agent as root.")
     if not failing:
         yield Verdict(OK, f"can run tasks as {_names(report.accounts)}")
-    for each in host.deviations.accounts:
-        if mount and not each.problem:
+    working = [each for each in host.deviations.accounts if not each.problem]
+    # The report has groups only while the policy denies the GPUs to them.
+    if outside := [usual[e.name] for e in working if usual[e.name].groups and not e.groups]:
+        text = f"cannot deny its GPUs to {_names(outside)}, who lack an admitted group there"
+        commands = "; ".join(step for each in outside[:_MAX_LISTED] for step in _joining(each))
+        fix = f"On {agent.record.agent_info.hostname}, run `{commands}`."
+        yield Verdict(PROBLEM, text, fix if commands else "Give them user IDs of 1000 or more.")
+    for each in working:
+        if mount and each.uid != usual[each.name].uid:
             text = (
                 f"{each.name} has the user ID {each.uid} here but {usual[each.name].uid} "
                 f"elsewhere, so files on shared storage such as {mount} get the wrong owner"
@@ -101,7 +109,16 @@ def _fix(origin: str, accounts: Sequence[Account], server: str, *, keeps_uid: bo
 def _useradd(account: Account, *, keeps_uid: bool) -> str:
     # The ID may be taken on this server, so ask for it only if it matters.
     uid = ["--uid", str(account.uid)] if keeps_uid and account.HasField("uid") else []
-    return shlex.join(["sudo", "useradd", "-m", "-s", "/bin/bash", *uid, account.name])
+    command = shlex.join(["sudo", "useradd", "-m", "-s", "/bin/bash", *uid, account.name])
+    return "; ".join((command, *_joining(account)))
+
+
+def _joining(account: Account) -> list[str]:
+    """Return the commands that put an account into one of its admitted groups."""
+    if EVERYONE in account.groups or not account.groups:
+        return []
+    group, name = shlex.quote(account.groups[0]), shlex.quote(account.name)
+    return [f"sudo groupadd -f {group}", f"sudo usermod -aG {group} {name}"]
 
 
 def _names(accounts: Sequence[Account]) -> str:

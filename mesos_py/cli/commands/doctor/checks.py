@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -300,6 +301,10 @@ def _agent_reachability(agent: Agent) -> Iterator[Verdict]:
             fix = "Run `mesos-py doctor --host` there, and see the agent's log."
             yield Verdict(status, f"{state}, but its address answers this host", fix)
         return
+    if record.deactivated:
+        command = shlex.join(["sudo", "mesos-py", "reactivate", record.agent_info.hostname])
+        fix = f"When it may take work again, run `{command}`."
+        yield Verdict(WARNING, "is deactivated or drained, so it offers nothing", fix)
     if isinstance(agent.callback_error, Unknown):
         yield skipped(agent.callback_error)
     elif agent.callback_error:

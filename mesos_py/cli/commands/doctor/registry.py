@@ -45,7 +45,9 @@ def of_master(master: Master, now_s: float) -> Iterator[tuple[str, Verdict]]:
 
 
 def _backup_age(metrics: Mapping[str, float], now_s: float) -> Verdict:
-    fix = "Check --backup-interval and the master's log, or run `sudo mesos-py registry backup`."
+    fix = (
+        "Check --backup-interval and the master's log, or run `sudo mesos-py registry backup FILE`."
+    )
     written_s = metrics.get("backup_last_success_timestamp_seconds")
     if not written_s:
         return Verdict(WARNING, "has not written a backup yet", fix)

@@ -3,6 +3,8 @@
 import contextlib
 import json
 
+import pytest
+
 from master.api.operator import inspection
 from master.api.operator.agent_client import AgentChannels
 from mesos_py.security.authorization import grants
@@ -28,9 +30,10 @@ class Peer(services.AgentInspectionServicer):
 
     async def FindAccounts(self, request, context):
         found = Accounts(unknown_groups=[each for each in request.groups if each != "lab"])
-        for name in self.members if request.groups else request.names:
+        for name in request.names or self.members:
             if name in self.uids:
-                found.accounts.add(name=name, exists=True, uid=self.uids[name], groups=["lab"])
+                groups = ["lab"] if request.groups and name in self.members else []
+                found.accounts.add(name=name, exists=True, uid=self.uids[name], groups=groups)
             else:
                 found.accounts.add(name=name, problem="missing")
         return found
@@ -75,6 +78,13 @@ async def test_each_host_reports_how_it_differs_from_the_login_host():
     report = await inspect(policy(), a=Peer(ann=1, ben=9, builder=4), login=login)
     assert [names(each.deviations.accounts) for each in report.hosts] == [[], ["ben", "cleo"]]
     assert [each.uid for each in report.accounts] == [1, 2, 4, 3]
+
+
+@pytest.mark.parametrize(("denies", "expected"), [(False, []), (True, ["ann"])])
+async def test_account_outside_the_admitted_groups_deviates_while_gpus_are_denied(denies, expected):
+    login, other = Peer(["ann"], ann=1, builder=4), Peer(ann=1, builder=4)
+    report = await inspect(policy(deny_gpus=denies), login=login, other=other)
+    assert names(report.hosts[1].deviations.accounts) == expected
 
 
 async def test_absent_login_host_and_unknown_group_are_gaps():

@@ -99,6 +99,7 @@ def faults(findings):
         (agent(problems=[{"check": "docker"}, {"check": "new"}]), "health problem, health problem"),
         (agent(callback_error="timed out"), "reachability problem"),
         (agent(callback_error=Unknown("no leader")), "reachability skipped"),
+        (agent(deactivated=True), "reachability warning"),
         (agent(state="unreachable"), f"reachability problem, {NOT_CONNECTED}"),
         (agent(state="unreachable", deactivated=True), f"reachability warning, {NOT_CONNECTED}"),
         (

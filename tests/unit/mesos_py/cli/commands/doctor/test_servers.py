@@ -44,6 +44,15 @@ def test_advice_for_a_missing_account_depends_on_where_it_exists(options, advice
     assert advice in found.fix
 
 
+def test_account_outside_the_denied_groups_of_a_server_is_a_problem_that_the_advice_solves():
+    member, joining = ANN | {"groups": ["lab"]}, "sudo groupadd -f lab; sudo usermod -aG lab ann`."
+    (missing,) = check_accounts(NO_ANN, usual=member)
+    _, outside = check_accounts(ANN, usual=member, mount="/home")
+    assert (outside.status, "cannot deny its GPUs to ann" in outside.message) == ("problem", True)
+    assert missing.fix.endswith(joining)
+    assert outside.fix.endswith(joining)
+
+
 def test_account_name_is_quoted_in_the_command():
     name = {"name": "a;b"}
     (found,) = check_accounts(NO_ANN | name, usual=ANN | name)
