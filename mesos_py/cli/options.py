@@ -212,6 +212,14 @@ def naming_the_default(master: str | None) -> Iterator[None]:
                 "A task with an image has no Unix login; use a task without an image, or set "
                 "MESOS_PY_IDENTITY to a directory with an issued identity"
             )
+        elif os.geteuid() == 0:
+            from mesos_py.security import current_masters
+            from mesos_py.security.logins import lookup
+
+            if lookup.is_root_on_master():
+                hint = "See `systemctl status mesos-py-master`, or run `mesos-py setup hosts`"
+            else:
+                hint = current_masters.advice_for_root() or hint
         raise MasterUnreachable(
             f"{error.message} (the default address; use --master or set {MASTER_VARIABLE}). {hint}",
             **error.fields,

@@ -65,6 +65,10 @@ class LeaderClient(ABC):
         try:
             return self._search(send)
         except MasterUnreachable:
+            if self._known is not None:
+                # The master may have moved, which a caller that tries again then finds out.
+                self._known.reload()
+                self._masters = self._known.addresses()
             if not (self._electing and self._capped(self.election_timeout_s)):
                 raise
         self._wait_for_election()

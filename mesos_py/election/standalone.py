@@ -92,6 +92,7 @@ class LearningDetector(StandaloneDetector):
 
     def failed(self, address: Address) -> None:
         # Another client in this process may have learned of new masters.
+        self._known.reload()
         self._update_addresses()
         super().failed(address)
 

@@ -16,6 +16,7 @@ from mesos_py.base.address import Address, parse_address
 from mesos_py.config import fields
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.security.identity_files import DEFAULTS_FILE
 
 if TYPE_CHECKING:
     from mesos_py.security.tls.contexts import Tls
@@ -79,6 +80,13 @@ class KnownMasters:
         """Return the masters' gRPC addresses."""
         configured, learned = _parse_addresses(self._configured), self.learned
         return learned.addresses(configured, learned.port) if learned else configured
+
+    def reload(self) -> None:
+        """Adopt the masters that the identity names now, as after a login at a master that moved."""
+        with contextlib.suppress(OSError, ValueError, KeyError, TypeError, InvalidValue):
+            master = str(json.loads(self._path.with_name(DEFAULTS_FILE).read_bytes())["master"])
+            if master != self._configured and _parse_addresses(master):
+                self._configured, self.learned, self._last_offered = master, None, None
 
     def http_addresses(self, configured: Sequence[Address]) -> list[Address]:
         """Return the masters' HTTP addresses, or `configured` if no list was learned."""

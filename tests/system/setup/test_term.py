@@ -29,6 +29,7 @@ def install_with_pip(lab, archive, scratch):
     source = next(scratch.glob(f"mesos-py-*/python/{packages}"))
     shutil.copytree(source, lab["gpu1"].root / VENV / packages, dirs_exist_ok=True)
     script = f"#!/{VENV}/bin/python\nfrom mesos_py.cli.main import main\nmain()\n"
+    lab.write("gpu1", f"{VENV}/{packages}/personal.pth", "/home/ops/code\n")
     lab.write("gpu1", f"{VENV}/bin/mesos-py", script, 0o755)
 
 
@@ -53,13 +54,15 @@ def start_on_one_server(lab):
     assert "Users: everyone with an account on gpu1." in report
     assert "Time limit of the role lab: none." in report
     lab.sh("ops", next(e for e in report.splitlines() if "roles set" in e), on="gpu1")
+    # Root must import nothing that the installer can change.
+    assert lab["gpu1"].sh("find /opt/mesos-py-releases -name personal.pth") == ""
     daemons = lab["gpu1"].sh(DAEMON_PIDS)
     report = lab.sh("ops", f"sudo /{VENV}/bin/mesos-py setup here", on="gpu1")
     assert "Time limit of the role lab: at most 2w." in report
     assert lab["gpu1"].sh(DAEMON_PIDS) == daemons
     lab.follow("../guides/gpus.md", "Deny GPUs to logins")
-    use_gpus = "true </dev/nvidia0 </dev/nvidia1"
-    until(lambda: "Permission denied" in lab.attempt("cleo", use_gpus, on="gpu1").stderr)
+    use_gpus = "test -r /dev/nvidia0 -o -w /dev/nvidia1"
+    until(lambda: lab.attempt("cleo", use_gpus, on="gpu1").returncode == 1)
     lab.sh("cleo", f"mesos-py run --gpus 2 '{use_gpus}'", on="gpu1")
     lab.sh("ops", "sudo mesos-py security admit --allow-gpus", on="gpu1")
     until(lambda: lab.attempt("cleo", use_gpus, on="gpu1").returncode == 0)
@@ -103,8 +106,16 @@ def retire_the_first_server(lab):
     lab["gpu2"].sh("mesos-py slurm install /usr/local/bin")
     script = "until [ -e moved ]; do sleep 0.5; done; srun touch step"
     lab.sh("ann", f"mesos-py slurm install bin; bin/sbatch -w gpu2 --wrap '{script}'", on="gpu1")
+    wait = "echo before; until [ -e ~/moved ]; do sleep 0.5; done; echo after"
+    attached = f"mesos-py run --cpus 0.1 --host gpu3 '{wait}'; echo exit $?"
+    lab.sh("ann", f"({attached}) >attached 2>errors </dev/null &", on="gpu1")
+    output = lab["gpu1"].root / "home/ann/attached"
+    until(lambda: output.exists() and "before" in output.read_text())
     lab.follow("administrators.md", "Move the master", "bob")
-    lab.sh("ann", "touch moved", on="gpu2")
+    for host in ("gpu2", "gpu3"):
+        lab.sh("ann", "touch moved", on=host)
+    until(lambda: output.read_text() == "before\nafter\nexit 0\n")
+    assert "on gpu3" in refusal(lab, "bob", "sudo mesos-py queue", on="gpu1")
     until((lab["gpu2"].root / "home/ann/step").exists)
     assert lab["gpu1"].sh("ls /etc/mesos-py").split() == [
         "agent",

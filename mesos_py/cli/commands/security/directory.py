@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from mesos_py.errors import Refused
+from mesos_py.security import current_masters
 from mesos_py.security.directory import places
 
 if TYPE_CHECKING:
@@ -69,6 +70,8 @@ def _default_directory() -> Path | None:
         )
     if places.ON_MASTER.exists():
         raise Refused("only root can use the cluster's keys; repeat the command with sudo")
+    if advice := current_masters.advice_for_root():
+        raise Refused(f"no security directory was given. {advice}")
     return None
 
 

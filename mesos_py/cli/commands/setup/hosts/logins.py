@@ -32,7 +32,9 @@ class Logins:
         if not hosts and (groups or old.hosts):
             # Root on a master's host already controls the cluster, so this default adds no trust.
             masters = (each for each in agents if "master" in each.kinds)
-            chosen = [each for each in masters if not (old.hosts and each.facts.settings("master"))]
+            # A move that was interrupted has set up the new master, but not revoked the old one.
+            is_settled = old.hosts and not ClusterDirectory(directory).former_issuers()
+            chosen = [t for t in masters if not (is_settled and t.facts.settings("master"))]
         names = [each.agent_name for each in chosen]
         self._new = extended(old, groups, names)
         options = [f"--login-host={each}" for each in names]

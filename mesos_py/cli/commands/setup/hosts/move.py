@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import shlex
 from collections.abc import Iterator
 from typing import Final
 
 from mesos_py.cli.commands.setup.hosts.keys import Keys
 from mesos_py.cli.commands.setup.hosts.survey import Target, report
-from mesos_py.errors import Unavailable
+from mesos_py.errors import Refused, Unavailable
 from mesos_py.security.directory.cluster import ClusterDirectory
 from mesos_py.security.directory.places import ON_MASTER
 
@@ -18,6 +19,7 @@ _DATA: Final = "/var/lib/mesos-py/master"
 # The master takes a change of its policy files for an edit, so they move unchanged.
 _POLICY: Final = "/etc/mesos-py/master/policy"
 _PARTS: Final = (_DATA, _POLICY, str(ON_MASTER))
+_SPARE_MB: Final = 100
 _STAGING: Final = "/var/lib/mesos-py/.moving"
 _SET_ASIDE: Final = f'if [ -e {_DATA} ]; then mv -T {_DATA} "{_DATA}.old-$(date +%s)"; fi'
 # The certificate names the old host, and the master signs a new one when it finds none.
@@ -35,6 +37,22 @@ _INSTALL: Final = (
     + "".join(f"if [ -e {_STAGING}{e} ]; then mv -T {_STAGING}{e} {e}; fi; " for e in _PARTS)
     + f"rm -r {_STAGING}"
 )
+
+
+def require_room(old: Target, new: Target) -> None:
+    """Raise Refused if the master's data cannot go to `new`."""
+    needed_mb = _number(old, f"du -sm {_DATA}") + _SPARE_MB
+    free_mb = _number(new, "df --output=avail -m $(ls -d /var/lib /var/lib/mesos-py) | tail -1")
+    if free_mb < needed_mb:
+        raise Refused(f"{new.name} has {free_mb} MB free for {_DATA}, but needs {needed_mb} MB")
+    for each in (old, new):
+        if _number(each, f"mountpoint -q {_DATA} && echo 1"):
+            raise Refused(f"{_DATA} is a mount point on {each.name}; mount its parent instead")
+
+
+def _number(target: Target, script: str) -> int:
+    output = target.ssh.run_as_root("sh", "-c", f"echo number $({{ {script}; }} 2>/dev/null)")
+    return max(map(int, re.findall(r"number (\d+)", output)), default=0)
 
 
 @contextlib.contextmanager

@@ -76,9 +76,14 @@ def forget(
                 reason = "is a master; first move the master with --masters OTHER"
                 raise InvalidValue("HOST", given, reason)
             names.append(name)
+        admission = Authority(keys.directory).authorizer().admission
+        if admission.groups and admission.hosts and set(admission.hosts) <= set(names):
+            raise Refused(
+                "nobody could log in afterwards; first name another server with "
+                "`sudo mesos-py security admit --login-host HOST`"
+            )
         if not dry_run:
-            trusted = Authority(keys.directory).authorizer().admission.hosts
-            if options := [f"--login-host={each}" for each in names if each in trusted]:
+            if options := [f"--login-host={each}" for each in names if each in admission.hosts]:
                 command = ("security", "admit", str(keys.directory), "--remove", "--apply")
                 Admin(keys.directory, wait_s).change(*command, *options)
             inventory.save()
@@ -158,7 +163,7 @@ def _finish(request: Request, plan: Plan, logins: Logins, admin: Admin, keys: Ke
             f"The masters have the cluster's keys. Delete {quoted(directory / CA_DIR)}, so that "
             "nobody can take them from this machine."
         )
-    if plan.old_master is not None or request.new_keys:
+    if former or request.new_keys:
         click.echo("Everyone who uses a laptop must run `mesos-py login` again.")
     if request.rollback:
         click.echo(

@@ -100,6 +100,8 @@ class Rollout:
         request = self._request
         if self._plan.old_master is not None:
             self._admin.require_only_agents([each.agent_name for each in self._plan.targets])
+            new = next(each for each in self._plan.targets if "master" in each.kinds)
+            move.require_room(self._plan.old_master, new)
         self._copy(source)
         rollback = Rollback(self._release, self._steps if request.rollback else ())
         rollback.describe()

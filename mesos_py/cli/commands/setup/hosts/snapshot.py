@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import hashlib
 import platform
+import re
 import shutil
-import subprocess
 import sys
 import sysconfig
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
 
 from mesos_py.cli.commands.setup.host import Host
 from mesos_py.cli.commands.setup.hosts import release
@@ -23,17 +22,18 @@ from mesos_py.cli.commands.setup.service import shipped
 from mesos_py.errors import InvalidValue
 from mesos_py.version import VERSION
 
-# This script prints the files that an interpreter loads.
-_LOADED: Final = "import ssl, sqlite3, zlib; print(open('/proc/self/maps').read())"
-
 
 def build(root: Path) -> release.Release:
     """Copy the running installation to the new directory `root`. Raises InvalidValue."""
     prefix, scripts = root / "python", Path(sysconfig.get_path("scripts"))
+    packages = Path(sysconfig.get_path("purelib"))
+    if not Path(__file__).is_relative_to(packages):
+        reason = "is an editable installation, which cannot be copied; install it without -e"
+        raise InvalidValue("mesos-py", str(Path(__file__).parents[5]), reason)
     _add_interpreter(prefix)
     if sys.prefix != sys.base_prefix:
-        packages = Path(sysconfig.get_path("purelib"))
         shutil.copytree(packages, prefix / packages.relative_to(sys.prefix), dirs_exist_ok=True)
+    _remove_outside_paths(prefix)
     programs = [each.name for each in scripts.glob("mesos-py*")]
     for each in (*scripts.glob("mesos-py*"), *scripts.glob("uv")):
         shutil.copy(each, prefix / "bin")
@@ -70,18 +70,35 @@ def write_manifest(root: Path, kind: str = "") -> release.Release:
     return built
 
 
-def _add_interpreter(prefix: Path) -> None:
-    """Use the system's Python, or copy a private one, such as those of uv and conda."""
-    base, python = Path(sys.base_prefix).resolve(), Path(sys.executable).resolve()
+def _remove_outside_paths(prefix: Path) -> None:
+    """Delete the .pth files that would make the services import code from other directories."""
+    for path in prefix.glob("lib/*/site-packages/*.pth"):
+        if path.name.startswith("__editable__") or re.search(rb"(?m)^/|['\"]/", path.read_bytes()):
+            path.unlink()
+
+
+def _is_the_systems(python: Path) -> bool:
+    """Return whether the services can run an interpreter, and no user can change it."""
     try:
         Host().require_public("Python", python)
-    except InvalidValue as error:
-        shutil.copytree(base, prefix, symlinks=True, ignore=shutil.ignore_patterns("pkgs", "envs"))
-        command = [str(prefix / "bin/python3"), "-Ic", _LOADED]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if done.returncode or f"{base}/" in done.stdout:
-            reason = f"{error.reason}; a copy of this Python does not work on its own"
-            raise InvalidValue("Python", str(base), reason) from None
+    except InvalidValue:
+        return False
+    return python.stat().st_uid == 0
+
+
+def _add_interpreter(prefix: Path) -> None:
+    """Use the system's Python, or copy a user's own, such as one from uv."""
+    base, python = Path(sys.base_prefix).resolve(), Path(sys.executable).resolve()
+    if not _is_the_systems(python):
+        # A copy of conda's OpenSSL, for one, would read its configuration from the old place.
+        for binary in (python, *base.glob("lib/*.so*")):
+            if binary.is_file() and bytes(base) in binary.read_bytes():
+                reason = (
+                    "belongs to a user and works only in its own directory, so root must not run "
+                    "it; use a Python from your distribution or from uv, or use the archive"
+                )
+                raise InvalidValue("Python", str(base), reason)
+        shutil.copytree(base, prefix, symlinks=True)
         return
     # The `venv` module would record the temporary path, and so give every copy another name.
     (prefix / "bin").mkdir(parents=True)

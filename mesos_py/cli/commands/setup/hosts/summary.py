@@ -16,7 +16,8 @@ def describe(admission: Admission, roles: Sequence[Mapping[str, Any]], master: s
     """Say who may use the cluster and on which terms. `roles` are the rows of `roles --json`."""
     lines = [*_policy(admission, {each["name"]: each for each in roles})]
     if admission.hosts and admission.groups:
-        lines.append(f"On a laptop, people first run: mesos-py login USER@{admission.hosts[0]}")
+        host = master if master in admission.hosts else admission.hosts[0]
+        lines.append(f"On a laptop, people first run: mesos-py login USER@{host}")
     lines.append(f"Whoever has sudo on {master} is an administrator. Run the sudo commands there.")
     return "\n".join(lines)
 
