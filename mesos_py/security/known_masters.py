@@ -82,11 +82,11 @@ class KnownMasters:
         return learned.addresses(configured, learned.port) if learned else configured
 
     def reload(self) -> None:
-        """Adopt the masters that the identity names now, as after a login at a master that moved."""
+        """Adopt the masters that the identity names now, as after a login to a moved master."""
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError, InvalidValue):
             master = str(json.loads(self._path.with_name(DEFAULTS_FILE).read_bytes())["master"])
-            if master != self._configured and _parse_addresses(master):
-                self._configured, self.learned, self._last_offered = master, None, None
+            if master.strip() != self._configured and _parse_addresses(master):
+                self._configured, self.learned, self._last_offered = master.strip(), None, None
 
     def http_addresses(self, configured: Sequence[Address]) -> list[Address]:
         """Return the masters' HTTP addresses, or `configured` if no list was learned."""

@@ -27,13 +27,14 @@ def build(root: Path) -> release.Release:
     """Copy the running installation to the new directory `root`. Raises InvalidValue."""
     prefix, scripts = root / "python", Path(sysconfig.get_path("scripts"))
     packages = Path(sysconfig.get_path("purelib"))
-    if not Path(__file__).is_relative_to(packages):
-        reason = "is an editable installation, which cannot be copied; install it without -e"
+    is_editable = not Path(__file__).is_relative_to(packages)
+    if is_editable and not _is_the_systems(Path(__file__)):
+        reason = "is a user's editable installation, which root must not run; install it without -e"
         raise InvalidValue("mesos-py", str(Path(__file__).parents[5]), reason)
     _add_interpreter(prefix)
     if sys.prefix != sys.base_prefix:
         shutil.copytree(packages, prefix / packages.relative_to(sys.prefix), dirs_exist_ok=True)
-    _remove_outside_paths(prefix)
+    _remove_outside_paths(prefix, keep="mesos_py" if is_editable else None)
     programs = [each.name for each in scripts.glob("mesos-py*")]
     for each in (*scripts.glob("mesos-py*"), *scripts.glob("uv")):
         shutil.copy(each, prefix / "bin")
@@ -70,20 +71,23 @@ def write_manifest(root: Path, kind: str = "") -> release.Release:
     return built
 
 
-def _remove_outside_paths(prefix: Path) -> None:
-    """Delete the .pth files that would make the services import code from other directories."""
+def _remove_outside_paths(prefix: Path, keep: str | None) -> None:
+    """Delete the .pth files that would make the services import code that a user can change."""
     for path in prefix.glob("lib/*/site-packages/*.pth"):
-        if path.name.startswith("__editable__") or re.search(rb"(?m)^/|['\"]/", path.read_bytes()):
+        named = re.findall(r"""(?m)(?:^|['"])(/[^'"\n]*)""", path.read_text(errors="replace"))
+        # The paths of an editable installation can also be in a module that the file imports.
+        is_hook = path.name.startswith("__editable__") and not (keep and keep in path.name)
+        if is_hook or not all(_is_the_systems(Path(each)) for each in named):
             path.unlink()
 
 
-def _is_the_systems(python: Path) -> bool:
-    """Return whether the services can run an interpreter, and no user can change it."""
+def _is_the_systems(path: Path) -> bool:
+    """Return whether the services can read a path, and it belongs to root."""
     try:
-        Host().require_public("Python", python)
-    except InvalidValue:
+        Host().require_public("installation", path)
+    except InvalidValue, OSError:
         return False
-    return python.stat().st_uid == 0
+    return path.stat().st_uid == 0
 
 
 def _add_interpreter(prefix: Path) -> None:
