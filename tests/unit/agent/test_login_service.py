@@ -59,12 +59,16 @@ async def test_logins_use_the_kernels_user_id_and_skip_a_lost_master(tmp_path, m
     assert asked == ["lost", "m2", "m2"]
 
 
+OWNERS = {"issued": "ann", "mine": "@ann", "foreign": "@nobody", "roots": "@root"}
+
+
 @pytest.mark.parametrize(
     ("cgroup", "refusal"),
     [
         ("/mesos_py/mine", ""),
         ("/user.slice", "only inside your shells and tasks; use h1"),
-        ("/mesos_py/issued", f"belongs to the issued identity '{ME}'"),
+        ("/mesos_py/issued", "belongs to the issued identity 'ann'"),
+        ("/mesos_py/roots", "belongs to the issued identity '@root'"),
         ("/mesos_py/foreign", "only the user nobody can log in"),
     ],
 )
@@ -74,17 +78,18 @@ async def test_other_agent_asks_the_leader_only_for_a_task_of_the_callers_accoun
     asked, path = [], Path("login.sock")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(service.masters_client, "post", lambda *args: asked.append(args[2:4]))
+    monkeypatch.setattr(service.database, "is_user", lambda _, name: name == "ann")
     monkeypatch.setattr(work, "_cgroups_of", {os.getpid(): f"0::{cgroup}\n"}.get)
     containers = {
         name: SimpleNamespace(framework=SimpleNamespace(info=FrameworkInfo(principal=owner)))
-        for name, owner in {"issued": ME, "mine": f"@{ME}", "foreign": "@nobody"}.items()
+        for name, owner in OWNERS.items()
     }
     state = SimpleNamespace(agent_id="A1", containers=containers)
     keeper = keeper_with_login_host(tmp_path)
     logins = service.LoginService(path, keeper, lambda: ["m1"], state, has_cgroups=True)
     [answer] = await ask(logins, path, b"key")
     assert refusal.encode() in answer
-    request = vouching.WORK_PATH, {"user": ME, "agent_id": "A1", "key": "key"}
+    request = vouching.WORK_PATH, {"user": "ann", "agent_id": "A1", "key": "key"}
     assert [(to, json.loads(body)) for to, body in asked] == ([] if refusal else [request])
 
 
