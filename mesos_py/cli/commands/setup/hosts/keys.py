@@ -150,7 +150,8 @@ class Keys:
             shutil.rmtree(self.directory / CA_DIR)
             self._marker.unlink(missing_ok=True)
 
-    def save_everywhere(self) -> None:
+    def save_everywhere(self) -> bool:
+        """Update the masters that have a copy, and return whether any has. Raises Unavailable."""
         current, failures = ClusterDirectory(self.directory).master_ids, []
         for name in (holders := [each for each in self._holders if each in current]):
             try:
@@ -161,6 +162,7 @@ class Keys:
             raise Unavailable(f"{failures[0]}; fix the cause, and run `mesos-py setup hosts`")
         for each in failures:
             print_warning(each)
+        return bool(holders)
 
     def _masters(self) -> list[str]:
         if ClusterDirectory.exists(self.directory):

@@ -173,6 +173,5 @@ def _finish(request: Request, plan: Plan, logins: Logins, admin: Admin, keys: Ke
         )
     # This comes last, because the directory to delete may be the one that this command uses.
     for each in plan.targets:
-        if each.facts["keys"] and each.name not in plan.master_ids:
-            keys.save_everywhere()
+        if each.facts["keys"] and each.name not in plan.master_ids and keys.save_everywhere():
             keys.remove_from(each.name, each.ssh)
