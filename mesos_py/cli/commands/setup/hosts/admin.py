@@ -43,13 +43,14 @@ class Admin:
         argv = [sys.executable, "-Pm", "mesos_py.cli", f"--identity={self.identity}", *arguments]
         return subprocess.run(argv, env=env, input="", capture_output=True, text=True, check=False)
 
-    def change(self, *arguments: str) -> None:
-        """Run a command that must succeed after the hosts are set up. Raises Unavailable."""
+    def require(self, *arguments: str) -> str:
+        """Return the output of a command that must succeed after the setup. Raises Unavailable."""
         if (done := self.run(*arguments)).returncode:
             command = " ".join(arguments[:2])
             raise Unavailable(
                 f"the hosts are set up, but `{command}` failed: {done.stderr.strip()}"
             )
+        return done.stdout
 
     def leader(self, masters: Iterable[str]) -> str | None:
         """Return the name of the leading master, if any master knows it."""

@@ -53,7 +53,7 @@ class Logins:
     def apply(self, admin: Admin) -> None:
         """Change the policy of the running cluster. Raises Unavailable."""
         if self._arguments:
-            admin.change("security", "admit", "--apply", *self._arguments)
+            admin.require("security", "admit", "--apply", *self._arguments)
 
 
 def _find(agents: Sequence[Target], given: str) -> Target:

@@ -85,7 +85,7 @@ def forget(
         if not dry_run:
             if options := [f"--login-host={each}" for each in names if each in admission.hosts]:
                 command = ("security", "admit", str(keys.directory), "--remove", "--apply")
-                Admin(keys.directory, wait_s).change(*command, *options)
+                Admin(keys.directory, wait_s).require(*command, *options)
             inventory.save()
     click.echo(f"{'Would forget' if dry_run else 'Forgot'} {', '.join(hosts)}.")
 
@@ -144,34 +144,41 @@ def _show(plan: Plan) -> None:
 
 def _finish(request: Request, plan: Plan, logins: Logins, admin: Admin, keys: Keys) -> None:
     """Run the steps that need the whole cluster, and say what its policy is."""
-    directory, master = request.directory, next(iter(plan.master_ids))
+    directory = request.directory
     logins.apply(admin)
     cluster = ClusterDirectory(directory)
     former, agents = cluster.former_issuers(), [each.agent_name for each in plan.targets]
     # An agent that this run has set up has its certificate from a current master.
     if former and not admin.absent_agents(agents):
         for name in former:
-            admin.change("security", "revoke", str(directory), name, "--apply")
+            admin.require("security", "revoke", str(directory), name, "--apply")
     admin.require_health()
-    roles = json.loads(admin.run("roles", "--json").stdout or "[]")
     click.echo("The cluster is ready.")
-    click.echo(summary.describe(cluster.authority.authorizer().admission, roles, master))
-    if directory != ON_MASTER:
-        click.echo(f"On this machine, use: export MESOS_PY_IDENTITY={quoted(admin.identity)}")
-    if keys.is_permanent_copy:
-        click.echo(
-            f"The masters have the cluster's keys. Delete {quoted(directory / CA_DIR)}, so that "
-            "nobody can take them from this machine."
-        )
-    if former or request.new_keys:
-        click.echo("Everyone who uses a laptop must run `mesos-py login` again.")
     if request.rollback:
+        # The older release may lack what `_describe` recommends.
         click.echo(
             f"Use the mesos-py of {request.release.name} from now on; a newer one warns about "
             "versions.\n"
             "Check `mesos-py job status` in two minutes for runs that need your decision."
         )
+    else:
+        _describe(cluster, admin, keys)
+    if former or request.new_keys:
+        click.echo("Everyone who uses a laptop must run `mesos-py login` again.")
     # This comes last, because the directory to delete may be the one that this command uses.
     for each in plan.targets:
         if each.facts["keys"] and each.name not in plan.master_ids and keys.save_everywhere():
             keys.remove_from(each.name, each.ssh)
+
+
+def _describe(cluster: ClusterDirectory, admin: Admin, keys: Keys) -> None:
+    roles = json.loads(admin.require("roles", "--json"))
+    admission = cluster.authority.authorizer().admission
+    click.echo(summary.describe(admission, roles, next(iter(cluster.master_ids))))
+    if keys.directory != ON_MASTER:
+        click.echo(f"On this machine, use: export MESOS_PY_IDENTITY={quoted(admin.identity)}")
+    if keys.is_permanent_copy:
+        click.echo(
+            f"The masters have the cluster's keys. Delete {quoted(keys.directory / CA_DIR)}, so "
+            "that nobody can take them from this machine."
+        )
