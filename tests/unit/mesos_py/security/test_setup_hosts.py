@@ -1,17 +1,18 @@
 """The decisions and input checks of `setup hosts` and of the archive's build."""
 
 import re
+import shutil
 from dataclasses import replace
 
 import pytest
 
-from mesos_py.cli.commands.setup.hosts import release, summary
+from mesos_py.cli.commands.setup.hosts import release, snapshot, summary
 from mesos_py.cli.commands.setup.hosts.facts import Facts
 from mesos_py.cli.commands.setup.hosts.inventory import Entry, Inventory
 from mesos_py.cli.commands.setup.hosts.ssh import Local
 from mesos_py.cli.commands.setup.own_name import with_address
 from mesos_py.cli.main import run
-from mesos_py.errors import Unavailable
+from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.formats import UnsupportedFormat
 from mesos_py.security.logins.admission import Admission
 from tools.archive.binaries import unmet_needs
@@ -151,3 +152,19 @@ def test_binary_check_finds_newer_symbols_and_missing_libraries():
     lines += ["Version definition section", "Name: GCC_14.0.0", "Version needs section"]
     lines += (f"Name: {each}  Flags: none" for each in ("GLIBC_2.4", "GLIBC_2.34", *bad))
     assert unmet_needs("\n".join(lines), {"libz.so.1"}) == ["libX11.so.1", *bad]
+
+
+@pytest.mark.parametrize("name", ["conda-meta/history", "lib/libpython3.so"])
+def test_users_python_that_depends_on_its_directory_is_refused(tmp_path, monkeypatch, name):
+    (link := tmp_path / "link").symlink_to(base := tmp_path / "python")
+    for each, text in {"bin/python3": "", name: f"\0{link}/lib\0"}.items():
+        (base / each).parent.mkdir(parents=True)
+        (base / each).write_text(text)
+    monkeypatch.setattr(snapshot, "_is_the_systems", lambda _: False)
+    monkeypatch.setattr("sys.base_prefix", str(link))
+    monkeypatch.setattr("sys.executable", str(link / "bin/python3"))
+    with pytest.raises(InvalidValue, match="root must not run it"):
+        snapshot._add_interpreter(tmp_path / "copy")
+    shutil.rmtree((base / name).parent)
+    snapshot._add_interpreter(tmp_path / "copy")
+    assert (tmp_path / "copy/bin/python3").exists()

@@ -7,6 +7,7 @@ and which systemd hides from the master if it is in a home directory.
 from __future__ import annotations
 
 import hashlib
+import os
 import platform
 import re
 import shutil
@@ -90,18 +91,26 @@ def _is_the_systems(path: Path) -> bool:
     return path.stat().st_uid == 0
 
 
+def _has_own_path_built_in(python: Path, base: Path) -> bool:
+    """Return whether a copy of a Python would still read files from the place of the original."""
+    # conda writes the path of its first installation into OpenSSL, which loads its settings there.
+    if (base / "conda-meta").exists():
+        return True
+    paths = {bytes(base), os.fsencode(sys.base_prefix)}
+    binaries = (each.read_bytes() for each in (python, *base.glob("lib/*.so*")) if each.is_file())
+    return any(path in binary for binary in binaries for path in paths)
+
+
 def _add_interpreter(prefix: Path) -> None:
     """Use the system's Python, or copy a user's own, such as one from uv."""
     base, python = Path(sys.base_prefix).resolve(), Path(sys.executable).resolve()
     if not _is_the_systems(python):
-        # A copy of conda's OpenSSL, for one, would read its configuration from the old place.
-        for binary in (python, *base.glob("lib/*.so*")):
-            if binary.is_file() and bytes(base) in binary.read_bytes():
-                reason = (
-                    "belongs to a user and works only in its own directory, so root must not run "
-                    "it; use a Python from your distribution or from uv, or use the archive"
-                )
-                raise InvalidValue("Python", str(base), reason)
+        if _has_own_path_built_in(python, base):
+            reason = (
+                "belongs to a user and works only in its own directory, so root must not run it; "
+                "use a Python from your distribution or from uv, or use the archive"
+            )
+            raise InvalidValue("Python", str(base), reason)
         shutil.copytree(base, prefix, symlinks=True)
         return
     # The `venv` module would record the temporary path, and so give every copy another name.
