@@ -198,3 +198,15 @@ def test_renewal_is_due_by_half_of_the_lifetime_and_after_the_clock_was_set_back
     now = ca.now()
     made = certificates.issue(ca.new_authority(DAY), "a", (), now, 90 * DAY).certificate
     assert [n for n in (-1, 0, 35, 45, 100) if renewal.is_due(made, now + n * DAY)] == [-1, 45, 100]
+
+
+def test_foreign_token_and_certificate_without_a_membership_are_refused(tmp_path, monkeypatch):
+    run, key = Run(0, tmp_path, monkeypatch), certificates.new_key()
+    foreign = certificates.create_join_key(ca.new_authority(9 * DAY), members.JOIN, run.now, DAY)
+    chain = certificates.pem_of(foreign.certificate)
+    run.ask(join_request("a1", key, chain, foreign.key), key, False)
+    # Revoking the agent by name would not reach such a certificate, or its renewals.
+    made = certificates.issue(run.issuers["m3"], "agents/a1", (), run.now, DAY)
+    chain = b"".join(certificates.pem_of(e.certificate) for e in (made, run.issuers["m3"]))
+    run.ask(join_request("a1", made.key, chain, made.key), made.key, False)
+    assert run.agents == []
