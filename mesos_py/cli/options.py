@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+import sys
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Concatenate, Final
 
@@ -212,7 +213,7 @@ def naming_the_default(master: str | None) -> Iterator[None]:
                 "A task with an image has no Unix login; use a task without an image, or set "
                 "MESOS_PY_IDENTITY to a directory with an issued identity"
             )
-        elif os.geteuid() == 0:
+        elif sys.platform == "linux" and os.geteuid() == 0:
             from mesos_py.security import current_masters
             from mesos_py.security.logins import lookup
 

@@ -9,6 +9,8 @@ from mesos_py.formats import FORMAT_KEY
 
 CA_FILE: Final = "ca.pem"
 CERT_FILE: Final = "cert.pem"
+# A master's intermediate CA, with its key.
+ISSUER_FILE: Final = "issuer.pem"
 KEY_FILE: Final = "key.pem"
 LOGIN_FILE: Final = "login.json"
 DEFAULTS_FILE: Final = "defaults.json"

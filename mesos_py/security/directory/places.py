@@ -17,7 +17,7 @@ HOSTS_FILE: Final = "hosts.json"
 
 def default_directory(*, is_new_master: bool = False) -> Path:
     """Return the security directory of a command that names none. It may not exist."""
-    if os.geteuid() == 0 and ON_MASTER.exists():
+    if ON_MASTER.exists() and os.geteuid() == 0:
         return ON_MASTER
     personal = PERSONAL.expanduser()
     is_master = lookup.is_root_on_master() or (is_new_master and os.geteuid() == 0)

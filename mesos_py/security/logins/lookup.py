@@ -15,7 +15,7 @@ from mesos_py.base.address import Address, parse_address
 from mesos_py.base.master_address import MASTER_VARIABLE
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable
-from mesos_py.security.identity_files import DEFAULTS_FILE, LOGIN_FILE
+from mesos_py.security.identity_files import DEFAULTS_FILE, ISSUER_FILE, LOGIN_FILE
 from mesos_py.security.known_masters import KnownMasters
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 SOCKET: Final = Path("/run/mesos-py/login.sock")
 SOCKET_VARIABLE: Final = "MESOS_PY_LOGIN_SOCKET"
 # The intermediate CA of a master from `setup`, with which root logs in on that host.
-ISSUER: Final = Path("/etc/mesos-py/master/issuer.pem")
+ISSUER: Final = Path("/etc/mesos-py/master", ISSUER_FILE)
 # Root's login is not in a home directory, which `sudo` may leave as the caller's, and not on a disk
 # that may be full.
 _ROOT_DIRECTORY: Final = Path("/run/mesos-py-root")
@@ -83,7 +83,8 @@ def _task_directory(environ: Mapping[str, str]) -> Path:
 
 def is_root_on_master() -> bool:
     """Return whether this process is the administrator of a cluster from `setup`."""
-    return os.geteuid() == 0 and os.path.lexists(ISSUER)
+    # The file comes first, because Windows has no user IDs.
+    return os.path.lexists(ISSUER) and os.geteuid() == 0
 
 
 @functools.cache

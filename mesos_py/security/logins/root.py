@@ -14,7 +14,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from mesos_py.config import textfiles
 from mesos_py.security.directory import configs
-from mesos_py.security.directory.ca import now, read_pair
 from mesos_py.security.identity_files import CA_FILE
 from mesos_py.security.logins.admission import LIFETIME_S
 from mesos_py.security.logins.client import Answer
@@ -24,13 +23,14 @@ from mesos_py.security.tls import certificates
 
 def sign(issuer_file: Path, key: bytes) -> Answer:
     """Certify a PEM public key with the files that `setup master` wrote. Raises InvalidValue."""
-    directory, issuer = issuer_file.parent, read_pair("issuer", issuer_file)
+    directory, pem = issuer_file.parent, textfiles.read_bytes("issuer", issuer_file)
+    issuer = certificates.parse_pair(str(issuer_file), pem, pem)
     config = str(directory.with_suffix(".conf"))
     flags = textfiles.parse_toml("config", textfiles.read_text("config", config), source=config)
     public_key = serialization.load_pem_public_key(key)
     assert isinstance(public_key, ec.EllipticCurvePublicKey)
-    lifetime = datetime.timedelta(seconds=LIFETIME_S)
-    leaf = certificates.certify(issuer, public_key, ROOT, (), now(), lifetime)
+    now, lifetime = datetime.datetime.now(datetime.UTC), datetime.timedelta(seconds=LIFETIME_S)
+    leaf = certificates.certify(issuer, public_key, ROOT, (), now, lifetime)
     return Answer(
         chain=(certificates.pem_of(leaf) + certificates.pem_of(issuer.certificate)).decode(),
         ca=textfiles.read_text("ca", directory / CA_FILE),

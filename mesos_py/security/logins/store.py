@@ -17,6 +17,7 @@ from mesos_py.security.identity_files import (
     CA_FILE,
     CERT_FILE,
     DEFAULTS_FILE,
+    ISSUER_FILE,
     KEY_FILE,
     LOGIN_FILE,
     encode_defaults,
@@ -105,13 +106,13 @@ class StoredLogin:
         from mesos_py.base.atomic_files import write_durably
 
         # Most commands find a current certificate, and do not need this module.
-        from mesos_py.security.logins import client, lookup
+        from mesos_py.security.logins import client
 
         key, stamp = _public_key(self.directory / KEY_FILE), self._stamp(state)
         if state.ssh:
             output = client.ask_over_ssh(state.ssh, key, may_prompt=may_prompt)
             answer = client.parse_answer(output, state.ssh)
-        elif self._socket == lookup.ISSUER:
+        elif self._socket.name == ISSUER_FILE:
             from mesos_py.security.logins import root
 
             answer = root.sign(self._socket, key)

@@ -47,9 +47,8 @@ def wheel(tmp_path_factory):
 
 
 def test_wheel_has_the_units_and_other_files_that_setup_installs(wheel):
-    files = {
-        str(each.relative_to(ROOT)) for each in ROOT.glob("mesos_py/cli/commands/setup/files/*")
-    }
+    shipped = ROOT.glob("mesos_py/cli/commands/setup/files/*")
+    files = {str(each.relative_to(ROOT)) for each in shipped if each.is_file()}
     assert sum(name.endswith(".service") for name in files) == 3
     with zipfile.ZipFile(wheel) as archive:
         assert files <= set(archive.namelist())

@@ -12,7 +12,7 @@ import click
 
 from mesos_py.base.address import Address, parse_address
 from mesos_py.cli.commands.setup import own_name
-from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
+from mesos_py.cli.commands.setup.daemon import HTTP_PORT, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
 from mesos_py.config.flags import print_warning
@@ -25,6 +25,7 @@ from mesos_py.security.directory import configs
 from mesos_py.security.directory.ca import now
 from mesos_py.security.directory.names import checked_host
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE
+from mesos_py.security.identity_files import ISSUER_FILE
 from mesos_py.security.joining import client, renewal, requests
 from mesos_py.security.joining.token import JoinToken
 from mesos_py.security.known_masters import MASTERS_FILE, KnownMasters

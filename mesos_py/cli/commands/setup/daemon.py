@@ -23,7 +23,6 @@ from mesos_py.security.policy.directory import POLICY_FILES
 from mesos_py.security.tls import certificates
 
 HTTP_PORT: Final = 5050
-ISSUER_FILE: Final = "issuer.pem"
 _SHIPPED_PROGRAM: Final = "/opt/mesos-py/bin/mesos-py"
 
 

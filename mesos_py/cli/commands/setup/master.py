@@ -16,7 +16,7 @@ import psutil
 
 from mesos_py.base.address import Address
 from mesos_py.cli.commands.setup import own_name
-from mesos_py.cli.commands.setup.daemon import HTTP_PORT, ISSUER_FILE, Daemon, listen_ip, new_key
+from mesos_py.cli.commands.setup.daemon import HTTP_PORT, Daemon, listen_ip, new_key
 from mesos_py.cli.commands.setup.host import Host, pass_host, require_visible
 from mesos_py.cli.commands.setup.options import daemon_options, read_token, refuse_with_undo
 from mesos_py.cli.commands.setup.service import unit_path
@@ -27,6 +27,7 @@ from mesos_py.errors import Conflict, InvalidValue, Refused
 from mesos_py.http import blocking
 from mesos_py.security.directory.configs import is_loopback
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, Identity
+from mesos_py.security.identity_files import ISSUER_FILE
 from mesos_py.security.joining.token import JoinToken, parse_token
 from mesos_py.security.tls import certificates
 
