@@ -182,7 +182,9 @@ async def _head(connection: Connection, fuzz_request: FuzzRequest) -> Head:
 
 def check(fuzz_request: FuzzRequest, head: Head, body: bytes) -> None:
     """Assert that the response is useful to a client."""
-    assert head.status in ALLOWED, (fuzz_request, head, body)
+    # Marathon's API answers an invalid app with 422.
+    is_invalid_app = head.status == 422 and fuzz_request.target.startswith("/v2/")
+    assert head.status in ALLOWED or is_invalid_app, (fuzz_request, head, body)
     if head.status < 400 or fuzz_request.method == "HEAD":
         return
     # An error must state its subject and the problem.
