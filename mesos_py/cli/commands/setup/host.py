@@ -153,7 +153,8 @@ class Host:
 
     def link(self, path: Path, target: Path) -> None:
         """Create a symbolic link, unless the path is taken by a file that exists."""
-        if not path.exists() and self.announce(f"link {path} to {target}"):
+        is_taken = path.exists() or (path.is_symlink() and path.readlink() == target)
+        if not is_taken and self.announce(f"link {path} to {target}"):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.unlink(missing_ok=True)
             path.symlink_to(target)
