@@ -83,7 +83,10 @@ def _run_ended(number: int | None, job: Json) -> Progress:
         return Progress(f"run {number} {run['run_state']}: {display.run_progress(run)}")
     if run["state"] == "succeeded":
         return Progress(f"run {number} succeeded", Exit.OK)
-    text = f"run {number} {run['run_state']}: {display.run_progress(run)}"
+    # A failed submission is still stopping for one more round of the scheduler.
+    is_settling = (run["state"], run["run_state"]) == ("failed", "stopping")
+    outcome = "failed" if is_settling else run["run_state"]
+    text = f"run {number} {outcome}: {display.run_progress(run)}"
     return Progress(display.with_message(text, run), Exit.NEGATIVE)
 
 
