@@ -23,7 +23,7 @@ TASK: Final = 0
 REJECTED: Final = 1
 EXECUTOR: Final = 2
 # The use of GPUs outside the cluster is stored like an executor without a framework or resources,
-# because it is no task either. `details` has its mean number of GPUs.
+# because it is not a task either. `details` has its mean number of GPUs.
 OUTSIDE: Final = f"kind = {EXECUTOR} AND framework_id = ''"
 # Values of the `rank` column, which says how reliable a record is. If a launch has two records, the
 # higher rank wins, and the later record wins a tie. See `store.corrects` for the exception.

@@ -1,6 +1,6 @@
 """Borrow the cluster's keys from its masters, and return the changes.
 
-The masters keep the security directory, so whoever can become root on one of them controls the
+The masters keep the security directory, so root on any one of them controls the
 cluster. A command on another machine works on a copy, and deletes the copy's keys when it ends.
 """
 

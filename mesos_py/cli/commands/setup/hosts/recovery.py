@@ -37,7 +37,7 @@ def replace_directory(
 ) -> None:
     """Create a security directory with a new CA, and with the access rules that are in force.
 
-    Tokens are dropped, because whoever had the old keys may have made some. Raises Unavailable.
+    Tokens are dropped, because a holder of the old keys may have made some. Raises Unavailable.
     """
     master = next((each for each in targets if each.facts.settings("master")), None)
     # Agents cache the policy too, which helps if the master is lost.

@@ -18,7 +18,7 @@ def describe(admission: Admission, roles: Sequence[Mapping[str, Any]], master: s
     if admission.hosts and admission.groups:
         host = master if master in admission.hosts else admission.hosts[0]
         lines.append(f"On a laptop, people first run: mesos-py login USER@{host}")
-    lines.append(f"Whoever has sudo on {master} is an administrator. Run the sudo commands there.")
+    lines.append(f"Anyone with sudo on {master} is an administrator. Run the sudo commands there.")
     return "\n".join(lines)
 
 
