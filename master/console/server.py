@@ -19,7 +19,7 @@ from master.api.operator.call_table import authorize, spec_of
 from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
-from master.console import assets, history, permissions, revisions
+from master.console import assets, changes, history, permissions, revisions
 from master.console.cache import Cache, Pacer
 from master.console.downloads import Downloads
 from master.console.pages import (
@@ -217,7 +217,12 @@ class Console:
         # Pages of other sites cannot set this header, because no response allows them to.
         if access.SCRIPT_HEADER not in request.headers:
             raise caller.denied(f"a request without {access.SCRIPT_HEADER}", None, "same origin")
-        posts = {"call": self._call, "edit-plan": self._edit_plan, "change-job": jobs.change}
+        posts = {
+            "call": self._call,
+            "change": changes.change,
+            "change-job": jobs.change,
+            "edit-plan": self._edit_plan,
+        }
         if name not in (*self._pages, *posts):
             raise HttpRefusal(404, f"path: {shown(request.path)}: not found")
         if request.method != (method := "POST" if name in posts else "GET"):

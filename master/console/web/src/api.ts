@@ -59,7 +59,7 @@ async function request<T>(
     headers,
     signal: AbortSignal.timeout(timeoutMs),
   };
-  const outcome = body ? " The request may or may not have taken effect." : "";
+  const outcome = body && !params.dry_run ? " The request may or may not have taken effect." : "";
   let response: Response, text: string, isOwn: boolean;
   try {
     response = await fetch(`api/${name}${query(params)}`, init);

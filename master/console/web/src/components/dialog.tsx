@@ -10,7 +10,7 @@ let toastTimer = 0;
 export function announce(text: string): void {
   toast.set(text);
   clearTimeout(toastTimer);
-  toastTimer = window.setTimeout(() => toast.set(""), 5000);
+  toastTimer = window.setTimeout(() => toast.set(""), 5000 + 40 * text.length);
 }
 
 export function Toast() {
@@ -43,6 +43,10 @@ export function Dialog(props: {
   );
 }
 
+export type Fields = Record<string, string>;
+
+const fieldsOf = (form: HTMLFormElement) => Object.fromEntries(new FormData(form)) as Fields;
+
 export interface ConfirmProps {
   title: string;
   /** The text of the button that confirms. */
@@ -53,7 +57,9 @@ export interface ConfirmProps {
   wide?: boolean;
   blocked?: boolean;
   /** Perform the action with the values of the form's fields, and return a message to show. */
-  run: (fields: Record<string, string>) => Promise<string>;
+  run: (fields: Fields) => Promise<string>;
+  /** Called with the values of the form's fields, at first and after each edit. */
+  onFields?: (fields: Fields) => void;
   children?: ComponentChildren;
 }
 
@@ -61,10 +67,13 @@ export interface ConfirmProps {
 export function Confirm(props: ConfirmProps & { onClose: () => void }) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
+  const form = useRef<HTMLFormElement>(null);
+  const report = () => props.onFields?.(fieldsOf(form.current!));
+  useLayoutEffect(report, []);
   async function submit(form: HTMLFormElement) {
     setBusy(true);
     try {
-      announce(await props.run(Object.fromEntries(new FormData(form)) as Record<string, string>));
+      announce(await props.run(fieldsOf(form)));
       form.closest("dialog")?.close();
       reload();
     } catch (thrown) {
@@ -75,6 +84,8 @@ export function Confirm(props: ConfirmProps & { onClose: () => void }) {
   return (
     <Dialog title={props.title} wide={props.wide} onClose={props.onClose}>
       <form
+        ref={form}
+        onInput={report}
         onSubmit={(event) => {
           event.preventDefault();
           void submit(event.currentTarget);
