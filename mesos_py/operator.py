@@ -290,18 +290,30 @@ class OperatorClient(leader_client.LeaderClient):
 
         With `force`, an operator overrides the role's maximum, booked starts and the calendar.
         """
-        from mesos_py.model.time_limits import limit_of
-
-        if not 0 < seconds < math.inf:
-            raise InvalidValue("seconds", seconds, "must be a finite number above zero")
-        request = queue_pb2.Extensions(force=force)
-        for task in tasks:
-            if (limit_s := round(limit_of(task) + seconds, 3)) == math.inf:
-                raise InvalidValue("task", task.task_id.value, "has no time limit")
-            request.tasks.add(
-                framework_id=task.framework_id, task_id=task.task_id, limit_seconds=limit_s
-            )
+        request = _extensions(tasks, seconds, force)
         self.execute(pb.Call(type=pb.Call.EXTEND_TASKS, extend_tasks=request))
+
+    def check_extension(
+        self, tasks: Iterable[types_pb2.Task], seconds: float, *, force: bool = False
+    ) -> list[str]:
+        """Return sentences that say what `extend_tasks` would do, or raise as it would."""
+        return self._check(pb.Call.CheckChange(extend_tasks=_extensions(tasks, seconds, force)))
+
+    def check_kill(self, framework_id: str, task_id: str) -> list[str]:
+        """Return sentences that say what `kill_task` would do, or raise as it would."""
+        change = pb.Call.CheckChange()
+        change.kill_task.framework_id.value, change.kill_task.task_id.value = framework_id, task_id
+        return self._check(change)
+
+    def check_teardown(self, framework_id: str) -> list[str]:
+        """Return sentences that say what `teardown` would do, or raise as it would."""
+        change = pb.Call.CheckChange()
+        change.teardown.framework_id.value = framework_id
+        return self._check(change)
+
+    def _check(self, change: pb.Call.CheckChange) -> list[str]:
+        call = pb.Call(type=pb.Call.CHECK_CHANGE, check_change=change)
+        return list(self.execute(call).check_change.lines)
 
     def teardown(self, framework_id: str) -> None:
         """Remove a framework and kill all of its tasks."""
@@ -784,6 +796,23 @@ def advance(request: agent_pb2.ReadLogRequest, chunk: agent_pb2.LogChunk) -> boo
         request.length -= min(len(chunk.data), request.length)
         return request.length > 0
     return True
+
+
+def _extensions(
+    tasks: Iterable[types_pb2.Task], seconds: float, force: bool
+) -> queue_pb2.Extensions:
+    from mesos_py.model.time_limits import limit_of
+
+    if not 0 < seconds < math.inf:
+        raise InvalidValue("seconds", seconds, "must be a finite number above zero")
+    request = queue_pb2.Extensions(force=force)
+    for task in tasks:
+        if (limit_s := round(limit_of(task) + seconds, 3)) == math.inf:
+            raise InvalidValue("task", task.task_id.value, "has no time limit")
+        request.tasks.add(
+            framework_id=task.framework_id, task_id=task.task_id, limit_seconds=limit_s
+        )
+    return request
 
 
 def _nanoseconds(field: str, seconds: float) -> int:

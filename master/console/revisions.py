@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import hashlib
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from master.api.operator.lookups import find_task
+from master.console.pages import run_tasks
 from master.console.paging import Query
 from master.core.agents.draining import require_record
 from master.core.state.records import Device, Framework, Task
@@ -32,6 +33,11 @@ def _digest(*values: object) -> str:
 
 def of_task(task: Task) -> str:
     return _digest(task.agent_id, task.launched_wall_s)
+
+
+def of_extensions(tasks: Iterable[Task]) -> str:
+    """Return a revision that changes with each extension of one of these tasks."""
+    return _digest(sorted((each.task_id, each.extended_s) for each in tasks if each.extended_s))
 
 
 def of_framework(framework: Framework) -> str:
@@ -69,6 +75,10 @@ def _task(query: Query, call: op.Call) -> tuple[str, str]:
     return f"Task {task.task_id!r}", of_task(task)
 
 
+def _extensions(query: Query, _: op.Call) -> tuple[str, str]:
+    return "The time limit", of_extensions(run_tasks.live(query, query.required("prefix")))
+
+
 def _framework(query: Query, call: op.Call) -> tuple[str, str]:
     framework = _visible_framework(query, call.teardown.framework_id.value)
     return f"Framework {framework.info.name!r}", of_framework(framework)
@@ -103,6 +113,7 @@ def _role(query: Query, call: op.Call) -> tuple[str, str]:
 # For each action, a function that returns the name and latest revision of the object being changed.
 SUBJECTS: Final[dict[int, Callable[[Query, op.Call], tuple[str, str]]]] = {
     op.Call.KILL_TASK: _task,
+    op.Call.EXTEND_TASKS: _extensions,
     op.Call.TEARDOWN: _framework,
     op.Call.DRAIN_AGENT: _agent,
     op.Call.DEACTIVATE_AGENT: _agent,
@@ -123,4 +134,4 @@ def require_seen(query: Query, call: op.Call) -> None:
     seen = query.required("revision")
     name, latest = SUBJECTS[call.type](query, call)
     if seen != latest:
-        raise Conflict(f"{name} has changed, so nothing was done. Review it and try again.")
+        raise Conflict(f"{name} has changed since this dialog opened. Review it again.")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from aiohttp import web
@@ -19,9 +20,11 @@ from master.api.operator.call_table import authorize, spec_of
 from master.api.operator.service import OperatorService
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
-from master.console import assets, changes, history, permissions, revisions
+from master.console import assets, history, permissions, revisions
 from master.console.cache import Cache, Pacer
-from master.console.downloads import Downloads
+from master.console.changes.table import Changes
+from master.console.downloads import results
+from master.console.downloads.tickets import Content, Downloads, read_file
 from master.console.pages import (
     activity,
     agents,
@@ -32,8 +35,8 @@ from master.console.pages import (
     jobs,
     reservations,
     roles,
+    runs,
     sandbox,
-    submissions,
     task_details,
     tasks,
 )
@@ -67,12 +70,12 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "framework": frameworks.framework,
     "waiting": frameworks.waiting,
     "explain": explanations.explain,
-    "jobs": jobs.jobs,
     "job": jobs.job,
     "job-history": jobs.history,
     "job-definition": jobs.definition,
-    "submissions": submissions.submissions,
-    "submission": submissions.submission,
+    "runs": runs.runs,
+    "run": runs.run,
+    "run-record": runs.record,
     "tasks": tasks.tasks,
     "task": tasks.task,
     "task-history": tasks.history,
@@ -110,6 +113,7 @@ class Console:
         self._leader_state = leader_state
         self._body = body
         self._cache = Cache()
+        self._changes = Changes()
         self._downloads = Downloads(guard)
         self._history = history.History()
         self._term: OperatorService | None = None
@@ -120,7 +124,8 @@ class Console:
             **PAGES,
             "session": self._session,
             "overview": self._overview,
-            "download": self._ticket,
+            "download": self._file_ticket,
+            "download-results": self._results_ticket,
         }
 
     def add_to(self, routes: Routes) -> None:
@@ -219,8 +224,7 @@ class Console:
             raise caller.denied(f"a request without {access.SCRIPT_HEADER}", None, "same origin")
         posts = {
             "call": self._call,
-            "change": changes.change,
-            "change-job": jobs.change,
+            "change": self._changes.handle,
             "edit-plan": self._edit_plan,
         }
         if name not in (*self._pages, *posts):
@@ -237,11 +241,19 @@ class Console:
             page["masters"] = [str(self._for_browser(request, each)) for each in self._masters]
         return page
 
-    async def _ticket(self, query: Query) -> Json:
+    async def _file_ticket(self, query: Query) -> Json:
         # Check that the file is readable now, because the page cannot see why a download fails.
         await sandbox.size_of(query)
-        file, now = sandbox.read_request(query, query.required("path")), query.operator.now()
-        return {"ticket": self._downloads.issue(file, query.view.caller, now.monotonic_s)}
+        content = partial(read_file, sandbox.read_request(query, query.required("path")))
+        return {"ticket": self._issue(query, content)}
+
+    async def _results_ticket(self, query: Query) -> Json:
+        found = await results.find(query)
+        name = f"{found.name}{'.partial' * bool(found.gaps)}.zip"
+        return {"ticket": self._issue(query, partial(results.pack, found)), "name": name}
+
+    def _issue(self, query: Query, content: Content) -> str:
+        return self._downloads.issue(content, query.view.caller, query.operator.now().monotonic_s)
 
     async def _session(self, query: Query) -> Json:
         c, period = query.cluster, query.cluster.plans.period

@@ -58,7 +58,7 @@ from master.core.roles import (
 )
 from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
-from master.core.state.records import Agent, Task
+from master.core.state.records import Agent, Framework, Task
 from master.core.tasks import account_work, kills, leftovers
 from master.core.transactions import earmarks, watch
 from mesos_py.allocation import Allocator
@@ -251,12 +251,17 @@ class Master:
 
     def teardown(self, framework_id: str, now: Now, caller: Caller = UNRESTRICTED) -> None:
         """Remove a framework and kill its tasks. Raises NotFound or Forbidden."""
+        framework = self.removable(framework_id, caller)
+        framework_lifecycle.remove(self.cluster, framework, "was torn down by an operator", now)
+
+    def removable(self, framework_id: str, caller: Caller) -> Framework:
+        """Return a framework that the caller may tear down. Raises NotFound or Forbidden."""
         framework = self.cluster.frameworks.get(framework_id)
         if framework is None:
             ended = framework_id in self.cluster.completed_frameworks
             raise NotFound("framework", framework_id, "has already ended" if ended else "unknown")
         caller.require(Action.TEARDOWN_FRAMEWORKS, framework.info.principal)
-        framework_lifecycle.remove(self.cluster, framework, "was torn down by an operator", now)
+        return framework
 
     def operate(
         self, agent_id: str, operation: pb.Offer.Operation, now: Now, caller: Caller = UNRESTRICTED

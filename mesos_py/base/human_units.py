@@ -1,6 +1,12 @@
-"""Rounded durations and sizes for display. `mesos_py.config.types` has the exact forms."""
+"""Rounded durations, sizes and lists for display. `mesos_py.config.types` has the exact forms."""
 
 from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+_MAX_LISTED: Final = 10
 
 
 def format_duration(seconds: float) -> str:
@@ -12,6 +18,22 @@ def format_duration(seconds: float) -> str:
     if hours:
         return f"{hours} h {minutes} min"
     return f"{minutes} min {rest} s" if minutes else f"{rest} s"
+
+
+def format_span(seconds: float) -> str:
+    """Format a duration in whole seconds, without a second unit that is zero."""
+    text = format_duration(max(0, math.ceil(seconds)))
+    return text.removesuffix(" 0 s").removesuffix(" 0 min").replace(".0 s", " s")
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def listed(texts: Sequence[str], most: int = _MAX_LISTED) -> str:
+    """Join the first few texts for a message, and count the rest."""
+    more = f" and {len(texts) - most} more" if len(texts) > most else ""
+    return ", ".join(texts[:most]) + more
 
 
 def format_size(size_bytes: int) -> str:

@@ -63,6 +63,10 @@ class KindType(_ParamType):
 
 DURATION: Final = KindType(duration_s)
 TIME_LIMIT: Final = KindType(duration_s, bare_numbers.note_time_limit)
+
+dry_run_option: Final = click.option(
+    "--dry-run", is_flag=True, help="Only say what this would do, as the console's dialog does."
+)
 MEGABYTES: Final = KindType(resource_size, bare_numbers.note_size)
 SIZE: Final = KindType(size_bytes)
 

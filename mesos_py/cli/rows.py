@@ -11,12 +11,11 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from mesos_py.base.consumption import utilization
+from mesos_py.model import result_tasks
 from mesos_py.model.drains import is_deadline
 from mesos_py.model.run_tasks import of_mesos_state, run_and_index
 from mesos_py.model.task_devices import MEASURED, devices_of
 from mesos_py.model.task_states import TASK_RUNNING
-from mesos_py.model.task_units import GANG_LABEL
-from mesos_py.model.work_names import JOB_FRAMEWORK_ID, SUBMISSION_LABEL, TASK_ID
 from mesos_py.resources import vector as res
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2
@@ -213,12 +212,7 @@ def _scalars(amounts: Mapping[str, types_pb2.Value.Scalar]) -> Json:
 
 
 def task_number(task: types_pb2.Task) -> str | None:
-    """Return NUMBER_INDEX for a submission's task, or NUMBER for a gang's, which has one index."""
-    labels = {each.key: each.value for each in task.labels.labels}
-    number, match = labels.get(SUBMISSION_LABEL), TASK_ID.fullmatch(task.task_id.value)
-    if not (number and match and JOB_FRAMEWORK_ID.fullmatch(task.framework_id.value)):
-        return None
-    return number if GANG_LABEL in labels else f"{number}_{match[3]}"
+    return result_tasks.task_number(task.framework_id.value, task.task_id.value, task.labels)
 
 
 def task_row(task: types_pb2.Task) -> Json:

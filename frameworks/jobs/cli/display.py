@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 
 from frameworks.jobs.protocol import Json
-from mesos_py.base.human_units import format_duration, format_size
+from mesos_py.base.human_units import counted, format_duration, format_size
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.output import Column, Row, amount, printable
@@ -34,10 +34,6 @@ def echo(text: str) -> None:
 
 def show_json(reply: object) -> None:
     click.echo(json.dumps(reply, indent=2))
-
-
-def counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def with_message(text: str, row: Row) -> str:

@@ -20,7 +20,7 @@ from mesos_py.cli.commands.tasks.logs import command as logs_command
 from mesos_py.cli.commands.tasks.signal import index_option, signal_work
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
-from mesos_py.cli.options import DURATION, with_master
+from mesos_py.cli.options import DURATION, dry_run_option, with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.help_sections import SectionedGroup
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
@@ -81,9 +81,7 @@ command.add_command(logs_command, "logs")
 @wait_options()
 @if_version_option
 @with_session
-def apply(
-    session: Session, file: str, dry_run: bool, owner: str | None, keep_instances: bool
-) -> int:
+def apply(session: Session, file: str, owner: str | None, keep_instances: bool) -> int:
     """Create or update jobs from TOML.
 
     \b
@@ -106,8 +104,6 @@ def apply(
     """
     from frameworks.jobs.cli import job_file
 
-    if dry_run and session.wait:
-        raise InvalidValue("--dry-run", True, "cannot be used with --wait")
     requests = job_file.read_requests(file)
     for body, _, _ in requests:
         body["owner"] = owner
@@ -116,14 +112,14 @@ def apply(
             name = body["job"]["name"] + (f"@{owner}" if owner else "")
             job_file.check_sources(unread, _stored_job(session, name))
     if len(requests) == 1:
-        return session.finish(_apply(session, requests[0], dry_run))
+        return session.finish(_apply(session, requests[0]))
     if session.if_version:
         raise InvalidValue("--if-version", session.if_version, "must be 0 with several jobs")
     changes: list[Json] = []
     for request in requests:
         name = request.body["job"]["name"]
         try:
-            changes.append(_apply(session, request, dry_run))
+            changes.append(_apply(session, request))
         except MesosPyError:
             display.say(f"stopped at job {name}, after {len(changes)} of {len(requests)} jobs")
             raise
@@ -139,10 +135,14 @@ def _stored_job(session: Session, name: str) -> Json:
         return {}
 
 
-def _apply(session: Session, request: job_file.Request, dry_run: bool) -> Json:
+def _apply(session: Session, request: job_file.Request) -> Json:
     for text in request.warnings:
         display.say(f"warning: {text}")
-    post = functools.partial(session.post, "/jobs")
+    # The shipper makes dry runs of its own, so it decides which requests are dry.
+    post, dry_run = (
+        functools.partial(session._replace(dry_run=False).post, "/jobs"),
+        session.dry_run,
+    )
     with session.shipper() as shipper:
         change = shipper.apply(post, request.body, request.file, dry_run=dry_run)
         shipper.describe(change)
@@ -315,6 +315,7 @@ def export(session: Session, name: str, version: int | None) -> None:
 @command.command()
 @name_argument
 @click.argument("instances", type=click.IntRange(0))
+@dry_run_option
 @wait_options("all instances are ready")
 @if_version_option
 @with_session
@@ -332,6 +333,7 @@ def scale(session: Session, name: str, instances: int) -> int:
 
 @command.command()
 @name_argument
+@dry_run_option
 @wait_options("the update ends")
 @if_version_option
 @with_session
@@ -347,6 +349,7 @@ def restart(session: Session, name: str) -> int:
 
 @command.command()
 @name_argument
+@dry_run_option
 @wait_options("the update ends")
 @if_version_option
 @with_session
@@ -368,6 +371,7 @@ def promote(session: Session, name: str) -> int:
     metavar="N",
     help="Version to return to, from `job history`.  [default: the previous stable one]",
 )
+@dry_run_option
 @wait_options("the update ends")
 @if_version_option
 @with_session
@@ -380,7 +384,8 @@ def rollback(session: Session, name: str, version: int | None) -> int:
       mesos-py job rollback web --version 3  # to a version from `job history`
     """
     change = session.post(session.path(name, "rollback"), version=version)
-    session.compare_files(change)
+    if not session.dry_run:
+        session.compare_files(change)
     return session.finish(change, "rolling back")
 
 
@@ -402,6 +407,8 @@ def rollback(session: Session, name: str, version: int | None) -> int:
     help="The run's MESOS_PY_SCHEDULED_TIME: a date of the schedule, or an ISO 8601 time.  "
     "[default: now, or with `after` the time of the parents' runs]",
 )
+@click.option("--no-run", is_flag=True, help="Resume a stopped schedule without running it now.")
+@dry_run_option
 @wait_options()
 @if_version_option
 @with_session
@@ -412,6 +419,7 @@ def start(
     failed: bool,
     repeat: int | None,
     scheduled_time: str | None,
+    no_run: bool,
 ) -> int:
     """Start a stopped job, or a run of a batch job.
 
@@ -430,6 +438,8 @@ def start(
         raise InvalidValue("--scheduled-time", scheduled_time, "cannot be used with --repeat")
     if failed and (env or repeat or scheduled_time is not None):
         raise click.UsageError("--failed cannot be used with --env, --repeat or --scheduled-time")
+    if no_run and (env or failed or repeat or scheduled_time is not None or session.wait):
+        raise click.UsageError("--no-run cannot be used with --wait or the options of a run")
     variables = {each.name: each.value for each in variables_of(env)}
     change = session.post(
         session.path(name, "start"),
@@ -437,11 +447,12 @@ def start(
         failed=failed or None,
         repeat=repeat,
         scheduled_time=scheduled_time,
+        run=False if no_run else None,
     )
-    if failed:
+    if failed or "count" in change:
         noun = "index" if change.get("count") == 1 else "indices"
         return session.finish(change, f"requeued {change.get('count', 'the failed')} {noun} of")
-    return session.finish(change, "started")
+    return session.finish(change, "resumed" if no_run else "started")
 
 
 @command.command("signal")
@@ -470,6 +481,7 @@ def signal_(client: OperatorClient, *, name: str, signal: str, index: int | None
     help="Signal the tasks without their drain time, and kill them after at most this long. Also "
     "works for a job that is already stopping.",
 )
+@dry_run_option
 @wait_options("its tasks have ended")
 @if_version_option
 @with_session
@@ -486,6 +498,7 @@ def stop(session: Session, name: str, grace_s: float | None) -> int:
 
 @command.command()
 @name_argument
+@dry_run_option
 @wait_options("its tasks have ended")
 @with_session
 def delete(session: Session, name: str) -> int:
@@ -495,7 +508,8 @@ def delete(session: Session, name: str) -> int:
     Examples:
       mesos-py job delete web --wait
     """
-    change = session.client.request("DELETE", session.path(name))
+    body = {"dry_run": True} if session.dry_run else None
+    change = session.client.request("DELETE", session.path(name), body=body)
     return session.finish(change, "deleting", waiting.deleted)
 
 

@@ -17,6 +17,7 @@ from frameworks.jobs.marathon.convert.report import Report, without_indices
 from frameworks.jobs.protocol import Json
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.base.exit_codes import Exit
+from mesos_py.base.human_units import counted
 from mesos_py.cli.output import printable
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue, shown
@@ -44,7 +45,7 @@ def run(file: str, source: str | None, drop: Sequence[str], output: str | None, 
         click.echo("\n".join(texts).encode(), nl=False)
     else:
         _write_files(result, Path(output), force)
-        files = display.counted(len(result.jobs), "job file")
+        files = counted(len(result.jobs), "job file")
         display.echo(f"wrote {files}; to apply: mesos-py job apply {quote(output)}")
     return Exit.OK
 
@@ -68,7 +69,7 @@ def _show_refusals(result: Conversion) -> None:
     lines = [f"{name}: {each}" for name, report in result.reports for each in report.refusals]
     for line in lines:
         display.say(f"refused: {line}")
-    display.say(f"nothing was converted because of {display.counted(len(lines), 'refusal')}")
+    display.say(f"nothing was converted because of {counted(len(lines), 'refusal')}")
     fields = {without_indices(each) for _, report in result.reports for each in report.droppable}
     if options := " ".join(f"--drop {quote(each)}" for each in sorted(fields)):
         display.say(f"edit the input, or leave out what was refused with {options}")

@@ -23,6 +23,7 @@ from frameworks.jobs.cli.log_tasks import (
 )
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
+from mesos_py.base.human_units import counted
 from mesos_py.cli.logs.printer import Log, Options, Printer, say
 from mesos_py.errors import InvalidValue, NotFound, NotLeader, Unavailable
 from mesos_py.model.work_names import TaskKey, Work
@@ -94,7 +95,7 @@ class JobLogs:
             is_scalable = job["type"] == "service" and options.index is None
             tasks = current(tasks, instances if is_scalable else None)
         if not tasks and options.index is not None and options.index >= instances:
-            reason = f"the job has {display.counted(instances, 'instance')}, numbered from 0"
+            reason = f"the job has {counted(instances, 'instance')}, numbered from 0"
             raise InvalidValue("--index", options.index, reason)
         follows = options.follow and self._is_active()
         started = [each for each in tasks if each.state != "starting"]
@@ -160,7 +161,7 @@ class JobLogs:
         if (run := self._stored_run()) and self._options.index is None:
             found = {each.instance for each in self._tasks.values()}
             if (count := run["succeeded"] + run["failed"] - len(found)) > 0:
-                missing = f"the task history lacks {display.counted(count, 'instance')}"
+                missing = f"the task history lacks {counted(count, 'instance')}"
                 gaps = [missing, *self._finder.gaps]
         for text in gaps:
             self._printer.report(f"incomplete: {text}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
@@ -16,6 +16,7 @@ from frameworks.jobs.cli.submissions import targets
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import DURATION, master_option, open_master, timeout_option
+from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     from frameworks.jobs.cli.files.shipping import Shipper
@@ -37,6 +38,7 @@ class Session(NamedTuple):
     if_version: int | None
     master: str | None
     timeout_s: float
+    dry_run: bool = False
 
     @contextlib.contextmanager
     def shipper(self) -> Iterator[Shipper]:
@@ -56,14 +58,28 @@ class Session(NamedTuple):
 
     def post(self, path: str, **body: object) -> Json:
         body["if_version"] = self.if_version
+        if self.dry_run:
+            body["dry_run"] = True
         given = {key: value for key, value in body.items() if value is not None}
         return dict(self.client.request("POST", path, body=given))
+
+    def show_effects(self, replies: Iterable[Json]) -> int:
+        """Print the master's dry runs, and return the exit code."""
+        effects = [line for each in replies for line in each["effects"]]
+        if self.as_json:
+            display.show_json({"effects": effects})
+        else:
+            for line in effects:
+                display.echo(line)
+        return Exit.OK
 
     def show(self, reply: Json, as_text: Callable[[Json], None]) -> None:
         (display.show_json if self.as_json else as_text)(reply)
 
     def finish(self, change: Json, action: str = "", goal: waiting.Goal | None = None) -> int:
         """Report a change, wait for it if requested, and return the exit code."""
+        if "effects" in change:
+            return self.show_effects([change])
         if action and not self.as_json:
             display.show_change(change, action)
         for text in change["warnings"]:
@@ -105,10 +121,12 @@ def with_session(function: _Command) -> _Command:
     def run(master: str | None, timeout_s: float, as_json: bool, **options: Any) -> int | None:
         limit_s, if_version = options.pop("wait_timeout_s", None), options.pop("if_version", None)
         wait = options.pop("wait", False) or limit_s is not None
+        if (dry_run := options.pop("dry_run", False)) and wait:
+            raise InvalidValue("--dry-run", True, "cannot be used with --wait")
         if wait and limit_s is None and has_timeout():
             display.say("note: --timeout limits each request; to limit --wait, use --wait-timeout")
         with connect(master, timeout_s) as client, connect(master, timeout_s, polls=True) as poller:
-            shared = as_json, wait, limit_s, if_version, master, timeout_s
+            shared = as_json, wait, limit_s, if_version, master, timeout_s, dry_run
             return function(Session(client, poller, *shared), **options)
 
     return run

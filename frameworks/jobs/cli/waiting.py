@@ -13,6 +13,7 @@ from frameworks.jobs.cli import display
 from frameworks.jobs.cli.explaining import Explainer
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
+from mesos_py.base.human_units import counted
 from mesos_py.errors import NotFound, NotLeader, Unavailable
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ def stopped(job: Json) -> Progress:
         return Progress("stopped", Exit.OK)
     if job["state"] not in ("stopping", "deleting"):
         return Progress("started again by another request", Exit.NEGATIVE)
-    return Progress(f"{display.counted(job['task_count'], 'task')} left")
+    return Progress(f"{counted(job['task_count'], 'task')} left")
 
 
 def deleted(job: Json) -> Progress:
@@ -106,7 +107,7 @@ def _deployed(version: int, job: Json) -> Progress:
     if job["state"] == "running" and (outdated := update["outdated"]):
         text = (
             f"version {job['version']} is running, except for "
-            f"{display.counted(outdated, 'instance')} of an earlier version, "
+            f"{counted(outdated, 'instance')} of an earlier version, "
             "which cannot be replaced while the agent is disconnected or deactivated"
         )
         return Progress(text, Exit.INCOMPLETE)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -18,7 +18,6 @@ from frameworks.jobs.core.control import clock as wall_clock
 from frameworks.jobs.core.placement import adoption, claims, demand, ranks, repeats
 from frameworks.jobs.core.placement.gangs import could_fit
 from frameworks.jobs.core.placement.placer import find_blocker, has_room
-from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state.framework import Framework, Link
 from frameworks.jobs.core.state.pace import Pace
 from frameworks.jobs.core.state.records import Job
@@ -424,13 +423,9 @@ class JobScheduler:
         busy = framework.tasks or framework.stale or framework.orphans or framework.watchers
         if busy or self.state.now_s < framework.watch_until_s:
             return False
-        return next(self._jobs_of(framework), None) is None
-
-    def _jobs_of(self, framework: Framework) -> Iterator[Job]:
-        s = self.state
         # Search the newest jobs first, because a recently busy framework probably runs one of them.
-        newest_first = reversed(s.jobs.values())
-        return (job for job in newest_first if s.find_framework(job.current) is framework)
+        newest_first = reversed(self.state.jobs.values())
+        return all(self.state.find_framework(job.current) is not framework for job in newest_first)
 
     def _on_teardown(self, framework: Framework) -> None:
         """Stop the jobs of a torn-down framework, and remember its task IDs.
@@ -439,11 +434,9 @@ class JobScheduler:
         again. The stored IDs let the scheduler kill those tasks.
         """
         s = self.state
-        for job in (*self._jobs_of(framework), *framework.tasks.values()):
-            is_over = job.type == BATCH and not (job.active_runs or job.current.has_trigger)
-            if not (job.stopped or is_over):
-                jobs.stop(s, job, f"stopped because framework {framework.id} was torn down")
-                s.journal.seal()
+        for job in jobs.ended_by_teardown(s, framework):
+            jobs.stop(s, job, f"stopped because framework {framework.id} was torn down")
+            s.journal.seal()
         for task_id, job in list(framework.tasks.items()):
             s.set_stale(framework, task_id, job.attempts[task_id].agent_id)
             attempts.record_end(s, job, job.attempts[task_id], "killed", None)

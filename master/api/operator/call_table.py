@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 
 from master.api.operator import permissions
 from master.api.operator.calendar import CalendarCalls
+from master.api.operator.change_checks import ChangeChecks
 from master.api.operator.changes import Changes
 from master.api.operator.identity import IdentityCalls
 from master.api.operator.maintenance import MaintenanceCalls
@@ -35,6 +36,7 @@ class Handlers(Protocol):
 
     calendar: CalendarCalls
     changes: Changes
+    change_checks: ChangeChecks
     identity: IdentityCalls
     maintenance: MaintenanceCalls
     master: MasterCalls
@@ -286,6 +288,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         lambda service, call, caller: service.changes.extend_tasks(call, caller),
         requires=permissions.checked_by_handler,
         mutates=True,
+    ),
+    op.Call.CHECK_CHANGE: CallSpec(
+        lambda service, call, caller: service.change_checks.check(call, caller),
+        requires=permissions.checked_by_handler,
+        mutates=False,
     ),
     op.Call.GET_QUEUE: CallSpec(
         lambda service, _, caller: service.queue.get(caller),

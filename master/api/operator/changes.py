@@ -10,7 +10,7 @@ from master.api.operator.visibility import Visibility, roles_of
 from master.api.runtime.shell import Shell
 from master.core.agents import devices
 from master.core.offers.operation_status import resources_of
-from master.core.state.records import Task
+from master.core.state.records import Framework, Task
 from master.core.tasks import extensions, kills
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, NotFound
 from mesos_py.model.stopping import check_kill_policy, signal_name
@@ -19,7 +19,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, concealed
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from mesos_py.v1.queue_pb2 import Extension
+from mesos_py.v1.queue_pb2 import Extension, Extensions
 
 # How often and for how long to look for the agents' confirmations of a change.
 _CONFIRM_POLL_S: Final = 0.05
@@ -40,20 +40,29 @@ class Changes:
         self._shell = shell
 
     def teardown(self, call: op.Call, caller: Caller) -> op.Response:
-        framework_id = call.teardown.framework_id.value
+        framework = self.framework_to_remove(call.teardown, caller)
+        self._shell.core.teardown(framework.framework_id, self._shell.now())
+        return op.Response(type=op.Response.DONE)
+
+    def framework_to_remove(self, wanted: op.Call.Teardown, caller: Caller) -> Framework:
+        """Validate a teardown."""
+        framework_id = wanted.framework_id.value
         is_visible = Visibility(caller).framework_id(self._shell.core.cluster, framework_id)
         with concealed(is_visible, NotFound("framework", framework_id)):
-            self._shell.core.teardown(framework_id, self._shell.now(), caller)
-        return op.Response(type=op.Response.DONE)
+            return self._shell.core.removable(framework_id, caller)
 
     def kill_task(self, call: op.Call, caller: Caller) -> op.Response:
         wanted = call.kill_task
-        task = self._live_task(wanted, caller)
         policy = wanted.kill_policy if wanted.HasField("kill_policy") else None
-        if policy is not None:
-            check_kill_policy(policy)
-        self._shell.core.kill_task(task, policy, self._shell.now())
+        self._shell.core.kill_task(self.task_to_kill(wanted, caller), policy, self._shell.now())
         return op.Response(type=op.Response.DONE)
+
+    def task_to_kill(self, wanted: op.Call.KillTask, caller: Caller) -> Task:
+        """Validate a kill."""
+        task = self._live_task(wanted, caller)
+        if wanted.HasField("kill_policy"):
+            check_kill_policy(wanted.kill_policy)
+        return task
 
     def signal_task(self, call: op.Call, caller: Caller) -> op.Response:
         task = self._live_task(call.signal_task, caller)
@@ -64,12 +73,7 @@ class Changes:
     async def extend_tasks(self, call: op.Call, caller: Caller) -> op.Response:
         """Extend time limits, and wait until the agents have stored the new limits."""
         c, request = self._shell.core.cluster, call.extend_tasks
-        if not request.tasks:
-            raise InvalidValue("tasks", [], "must not be empty")
-        named = {self._live_task(each, caller): each.limit_seconds for each in request.tasks}
-        wanted = extensions.with_gangs(c, named)
-        for task in wanted if request.force else ():
-            caller.require(Action.UPDATE_QUOTAS, task.role)
+        wanted = self.limits_to_set(request, caller)
         extensions.request(c, wanted, self._shell.now(), force=request.force)
         self._shell.rearm()
         for _ in range(_CONFIRM_POLLS):
@@ -83,6 +87,16 @@ class Changes:
             f"the extension of {len(missing)} of {len(wanted)} tasks, such as {missing[0]!r}, "
             "was not confirmed by the agent; `mesos-py queue` shows the time left"
         )
+
+    def limits_to_set(self, request: Extensions, caller: Caller) -> dict[Task, float]:
+        """Authorize an extension, and return the new limit of each task that it covers."""
+        if not request.tasks:
+            raise InvalidValue("tasks", [], "must not be empty")
+        named = {self._live_task(each, caller): each.limit_seconds for each in request.tasks}
+        wanted = extensions.with_gangs(self._shell.core.cluster, named)
+        for task in wanted if request.force else ():
+            caller.require(Action.UPDATE_QUOTAS, task.role)
+        return wanted
 
     async def hold_device(self, call: op.Call, caller: Caller) -> op.Response:
         """Withhold or return a device, and wait until its agent has stored the change."""

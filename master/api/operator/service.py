@@ -12,6 +12,7 @@ import grpc.aio
 from master.api.operator.agent_client import UsageRelay
 from master.api.operator.calendar import CalendarCalls
 from master.api.operator.call_table import spec_of, unsupported
+from master.api.operator.change_checks import ChangeChecks
 from master.api.operator.changes import Changes
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.events import EventPublisher
@@ -65,6 +66,7 @@ class OperatorService:
         self.sandboxes = SandboxCalls(shell, relay, self.history)
         self.queue = QueueCalls(shell)
         self.changes = Changes(shell)
+        self.change_checks = ChangeChecks(shell, self.changes)
         self._durable = DurableChanges(shell)
         self.maintenance = MaintenanceCalls(shell, self._durable)
         self.calendar = CalendarCalls(shell, self._durable)

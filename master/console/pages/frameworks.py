@@ -85,9 +85,10 @@ async def framework(query: Query) -> Json:
     found = find_framework(c, framework_id)
     if found is None or not query.view.framework(found.info):
         raise NotFound("framework", framework_id)
+    may_control = permissions.may_control(query.view.caller, found.info.principal)
     return await _row(query, found) | {
         "revision": revisions.of_framework(found),
-        "may_change": permissions.may_control(query.view.caller, found.info.principal),
+        "actions": ["teardown"] * (may_control and framework_id in c.frameworks),
         "principal": found.info.principal,
         "hostname": found.info.hostname,
         "webui_url": found.info.webui_url,

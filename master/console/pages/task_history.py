@@ -10,6 +10,7 @@ from master.console.paging import Json, Query
 from master.console.wording import outcome
 from master.core.state.cluster import Cluster
 from mesos_py.errors import NotFound
+from mesos_py.model.result_tasks import task_number
 from mesos_py.model.task_states import TASK_FINISHED, short_name
 from mesos_py.resources import Resources
 from mesos_py.v1 import history_pb2
@@ -21,6 +22,7 @@ def row(c: Cluster, record: history_pb2.Record) -> Json:
     return {
         "id": task.task_id.value,
         "name": task.name or task.task_id.value,
+        "number": task_number(framework_id, task.task_id.value, task.labels),
         # Use the recorded name, because the ID may belong to another framework by now.
         "framework": {"id": framework_id, "name": record.framework_name or framework_id},
         "agent": agent_ref(c, task.agent_id.value),
@@ -60,7 +62,7 @@ async def find(query: Query, unknown: NotFound) -> history_pb2.Record:
     """Look up the requested task in the task history. Raise `unknown` if it is not there."""
     wanted = history_pb2.TaskQuery(
         task_id=query.required("id"),
-        framework_id=query.required("framework"),
+        framework_id=query.text("framework"),
         launched_time=query.time("launched"),
         limit=1,
     )

@@ -18,6 +18,7 @@ from mesos_py.errors import NotFound
 from mesos_py.model.images import image_name
 from mesos_py.model.job_requests import JOB_LABEL
 from mesos_py.model.precedence import precedence_of
+from mesos_py.model.result_tasks import task_number
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import (
     STORED,
@@ -28,6 +29,7 @@ from mesos_py.model.task_states import (
     is_terminal,
     short_name,
 )
+from mesos_py.model.work_names import NUMBER
 from mesos_py.policy import is_under
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -51,6 +53,12 @@ _ORDERS: Final[dict[str, Callable[[Task], Any]]] = {
 }
 
 
+def _number(task: Task) -> str | None:
+    if task.extras is None:
+        return None
+    return task_number(task.framework_id, task.task_id, task.extras.labels)
+
+
 def _row(c: Cluster, task: Task) -> Json:
     framework = find_framework(c, task.framework_id)
     notes: list[str] = []
@@ -66,6 +74,7 @@ def _row(c: Cluster, task: Task) -> Json:
     return {
         "id": task.task_id,
         "name": task.name or task.task_id,
+        "number": _number(task),
         "framework": framework_ref(c, task.framework_id),
         "agent": agent_ref(c, task.agent_id),
         "role": task.role,
@@ -89,6 +98,8 @@ async def tasks(query: Query) -> Json:
     # All tasks of these frameworks match the search.
     named = {key for key, each in by_id.items() if search and search in each.info.name.lower()}
 
+    is_number = NUMBER.fullmatch(search) is not None
+
     def sources() -> Iterator[Sequence[Task]]:
         for each in by_id.values():
             yield list(each.tasks.values())
@@ -102,7 +113,13 @@ async def tasks(query: Query) -> Json:
         if role:
             some = [task for task in some if is_under(task.role, role)]
         if search and some and some[0].framework_id not in named:
-            some = [t for t in some if search in t.task_id.lower() or search in t.name.lower()]
+            some = [
+                task
+                for task in some
+                if search in task.task_id.lower()
+                or search in task.name.lower()
+                or (is_number and search == _number(task))
+            ]
         return view.tasks(by_id[some[0].framework_id], some) if some else some
 
     size = sum(map(_count, by_id.values()))
@@ -133,7 +150,11 @@ async def task(query: Query) -> Json:
 
 
 def _recent_task(query: Query) -> Json:
-    c, framework_id, task_id = query.cluster, query.required("framework"), query.required("id")
+    c, task_id = query.cluster, query.required("id")
+    # The record of a run names its tasks, but not their framework.
+    framework_id = (
+        query.text("framework") or find_task(c, "", task_id, query.view.caller).framework_id
+    )
     framework = find_framework(c, framework_id)
     if framework is None or not query.view.framework(framework.info):
         raise NotFound("framework", framework_id)
@@ -149,10 +170,11 @@ def _recent_task(query: Query) -> Json:
     ]
     message = task_message(found, query.operator.now().monotonic_s)
     message.user = framework.user_of(found)
+    may_control = permissions.may_control(query.view.caller, framework.info.principal)
     live = {
         "reclaim": notices[0] if notices else None,
         "revision": revisions.of_task(found),
-        "may_change": permissions.may_control(query.view.caller, framework.info.principal),
+        "actions": ["kill"] * (may_control and not is_terminal(found.state)),
     }
     return _row(c, found) | _details(message) | live
 
@@ -172,6 +194,7 @@ def _details(task: pb.Task) -> Json:
         ],
         "precedence": precedence_of(task.labels),
         "reclaim": None,
+        "actions": [],
         "paused_seconds": task.pause.total_seconds,
         "resumes_in": task.pause.left_seconds if task.pause.paused else None,
         "history": [_status(each) for each in task.statuses],

@@ -45,8 +45,8 @@ def with_gangs(c: Cluster, wanted: Mapping[Task, float]) -> dict[Task, float]:
     }
 
 
-def request(c: Cluster, wanted: Mapping[Task, float], now: Now, *, force: bool) -> None:
-    """Send each task's new limit to its agent, or raise MesosPyError and send nothing."""
+def check(c: Cluster, wanted: Mapping[Task, float], now: Now, *, force: bool) -> None:
+    """Raise MesosPyError unless each task may get its new limit."""
     queue = c.allocator.queue(c.ledger, now.monotonic_s)
     booked: dict[tuple[str, str], float] = {}
     users = {name: c.user_of(each) or name for name, each in c.frameworks.items()}
@@ -60,6 +60,11 @@ def request(c: Cluster, wanted: Mapping[Task, float], now: Now, *, force: bool) 
         if _check_possible(c, task, limit_s) and not force:
             booked_s = booked.get((task.framework_id, task.task_id), math.inf)
             _check_allowed(c, task, limit_s, booked_s, now)
+
+
+def request(c: Cluster, wanted: Mapping[Task, float], now: Now, *, force: bool) -> None:
+    """Send each task's new limit to its agent, or raise MesosPyError and send nothing."""
+    check(c, wanted, now, force=force)
     for task, limit_s in wanted.items():
         event = agent_pb2.Event(type=agent_pb2.Event.EXTEND_TASK)
         order = event.extend_task

@@ -9,23 +9,12 @@ from typing import TYPE_CHECKING
 
 from mesos_py.cli import work
 from mesos_py.errors import NotFound
-from mesos_py.model.task_states import TASK_FINISHED, is_preempted, is_terminal, short_name
+from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.model.work_names import Work
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.types_pb2 import Task
-
-
-def why_not_succeeded(task: Task | None) -> str:
-    """Check that an index has a task, and that the task has succeeded."""
-    if task is None:
-        return "the index has not started, or its task is no longer known"
-    if any(map(is_preempted, task.statuses)):
-        return "the task has not succeeded; it was preempted"
-    if task.state != TASK_FINISHED:
-        return f"the task has not succeeded; its state is {short_name(task.state)}"
-    return ""
 
 
 def why_not_ended(client: OperatorClient, run: Work | None, task: Task) -> str:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from mesos_py.cli import history, instances, work
 from mesos_py.errors import Conflict
-from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, is_terminal
-from mesos_py.model.work_names import JOB_FRAMEWORK_ID, TASK_ID, Resolution, Work, run_prefix
+from mesos_py.model.result_tasks import latest
+from mesos_py.model.work_names import JOB_FRAMEWORK_ID, Resolution, Work, run_prefix
 from mesos_py.v1.history_pb2 import TaskQuery
 
 if TYPE_CHECKING:
@@ -74,30 +73,3 @@ def search(client: OperatorClient, prefix: str) -> list[Task]:
     ended = history.read(client, TaskQuery(search=prefix), _MAX_TASKS).records
     tasks = client.tasks(search=prefix) + [each.task for each in ended]
     return [each for each in tasks if instances.belongs(each, prefix)]
-
-
-def latest(tasks: Iterable[Task]) -> dict[int, Task]:
-    """Choose one task for each index of the run that began last."""
-    runs: dict[tuple[str, str], dict[int, Task]] = {}
-    for task in sorted(tasks, key=lambda each: (each.launched_time, is_terminal(each.state))):
-        if match := TASK_ID.fullmatch(task.task_id.value):
-            run, index = runs.setdefault((match[1], match[2]), {}), int(match[3])
-            if index not in run or _supersedes(task, run[index]):
-                run[index] = task
-    return next(reversed(runs.values()), {})
-
-
-def _supersedes(later: Task, earlier: Task) -> bool:
-    """Return whether an index's results are in the later of two attempts."""
-    # If a lost task returns and succeeds, its replacement is killed.
-    if later.state == TASK_KILLED and earlier.state == TASK_FINISHED:
-        return False
-    return _has_started(later) or not _has_started(earlier)
-
-
-def _has_started(task: Task) -> bool:
-    states = {task.state, *(each.state for each in task.statuses)}
-    has_exited = any(
-        each.HasField("exit_status") and not each.agent_unfit for each in task.statuses
-    )
-    return has_exited or not states.isdisjoint((TASK_RUNNING, TASK_FINISHED))

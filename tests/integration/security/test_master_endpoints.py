@@ -141,6 +141,7 @@ def operator_calls(agent, spare, framework, task):
         "INSPECT_HOSTS": (DENIED, None),
         "GET_QUEUE": (FILTERED, None),
         "EXTEND_TASKS": (UNKNOWN, {"tasks": [{**framework, **task, "limit_seconds": 7200}]}),
+        "CHECK_CHANGE": (UNKNOWN, {"kill_task": {**framework, **task}}),
         "KILL_TASK": (UNKNOWN, {**framework, **task}),
         "TEARDOWN": (UNKNOWN, framework),
         "GET_TASK_HISTORY": (FILTERED, None),

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from frameworks.jobs.core.api.routes import READ_PATHS
 from master.api.operator.call_table import CALLS
+from mesos_py.model.run_tasks import EFFECTS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.v1 import operator_pb2 as op
 
@@ -35,6 +36,8 @@ def operator_calls(subjects):
         framework | {"task_id": {"value": subjects.task}},
         {"agent_id": {"value": subjects.agent}},
         {"role": subjects.role},
+        {"teardown": framework},
+        {"kill_task": framework | {"task_id": {"value": subjects.task}}},
         {"text": subjects.plan_text, "dry_run": True},
     )
     for kind, spec in CALLS.items():
@@ -72,6 +75,8 @@ def job_reads(subjects):
     queries = {
         RESOLVE_PATH: {"name": subjects.job},
         "/submissions/tasks": {"number": subjects.submission, "explain": ""},
+        "/submissions/details": {"number": subjects.submission},
+        EFFECTS_PATH: {"framework": subjects.framework},
         "/submissions/record": {"number": subjects.submission},
     }
     for route in READ_PATHS:

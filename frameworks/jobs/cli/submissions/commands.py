@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -15,9 +14,10 @@ from frameworks.jobs.cli.submissions import results, tables, targets
 from frameworks.jobs.cli.submissions.targets import Target
 from frameworks.jobs.protocol import Json, job_path
 from mesos_py.base.exit_codes import Exit
+from mesos_py.base.human_units import counted
 from mesos_py.cli.after_option import after_option, from_option
 from mesos_py.cli.notify_options import NOTIFY_OPTIONS, notify_field, notify_options
-from mesos_py.cli.options import DURATION
+from mesos_py.cli.options import DURATION, dry_run_option
 from mesos_py.cli.queue_options import queue_options
 from mesos_py.config.help_sections import SectionedCommand
 from mesos_py.errors import InvalidValue, Unavailable
@@ -161,6 +161,7 @@ def wait(session: Session, numbers: tuple[str, ...]) -> int:
 @_numbers_argument
 @_index_option
 @click.option("--grace", "grace_s", type=DURATION, help="Kill the tasks after at most this long.")
+@dry_run_option
 @with_session
 def cancel(
     session: Session, numbers: tuple[str, ...], indices: tuple[str, ...], grace_s: float | None
@@ -172,9 +173,7 @@ def cancel(
       mesos-py job cancel 41
       mesos-py job cancel 41 --index 50-99
     """
-    return _control(
-        session, numbers, indices, "cancelled", partial(session.client.cancel, grace_s=grace_s)
-    )
+    return _control(session, numbers, indices, "cancel", grace=grace_s)
 
 
 @click.command()
@@ -187,6 +186,7 @@ def cancel(
     help="Stop waiting for unreachable agents, which may still run the tasks, and have their "
     "outputs.",
 )
+@dry_run_option
 @wait_options("the submissions end, and exit with their result")
 @with_session
 def requeue(
@@ -212,19 +212,19 @@ def requeue(
         raise click.UsageError("--unreachable cannot be combined with --failed or --index")
     if unreachable:
         return _requeue_unreachable(session, numbers)
-    return _control(
-        session, numbers, indices, "requeued", partial(session.client.requeue, failed=failed)
-    )
+    return _control(session, numbers, indices, "requeue", failed=failed)
 
 
 def _requeue_unreachable(session: Session, texts: Sequence[str]) -> int:
     client, changes = session.client, []
     names = {targets.job_name(client, text, changes=True): text for text in texts}
+    if session.dry_run:
+        return session.show_effects(session.post(job_path(e, "requeue-unreachable")) for e in names)
     for name, text in names.items():
         count = client.request("POST", job_path(name, "requeue-unreachable"), body={})["count"]
         changes.append({"job": name, "count": count})
         if not session.as_json:
-            click.echo(f"{text}: gave up {display.counted(count, 'unreachable task')}")
+            click.echo(f"{text}: gave up {counted(count, 'unreachable task')}")
     code = Exit.OK
     for name in names if session.wait else ():
         goal = waiting.current_goal(client.request("GET", job_path(name), {"limit": "0"}))
@@ -250,29 +250,29 @@ def show_status(session: Session, named: Sequence[Target], limit: int | None) ->
 
 
 def _control(
-    session: Session,
-    numbers: Sequence[str],
-    indices: Sequence[str],
-    verb: str,
-    act: Callable[[int, int | str | None], int],
+    session: Session, numbers: Sequence[str], indices: Sequence[str], action: str, **body: object
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
-    found = targets.find_all(session.client, numbers, live=verb == "cancelled", changes=True)
+    found = targets.find_all(session.client, numbers, live=action == "cancel", changes=True)
     given = ",".join(indices) if indices else None
-    changes = []
+    replies, changes = [], []
     for submission, selection in [(e.submission, e.selection(given)) for e in found]:
         number = submission.number
+        text = None if selection is None else str(selection)
         try:
-            count = act(number, selection)
+            replies.append(session.post(f"/submissions/{number}:{action}", indices=text, **body))
         except InvalidValue as error:
             if error.field != "indices":
                 raise
             raise InvalidValue("--index", error.value, error.reason) from None
-        changes.append({"number": number, "count": count})
-        if not session.as_json:
+        changes.append({"number": number, "count": (count := replies[-1]["count"])})
+        if not (session.as_json or session.dry_run):
+            verb = "cancelled" if action == "cancel" else "requeued"
             noun = "index" if count == 1 else "indices"
             part = "" if count == submission.count == 1 else f"{count} {noun} of "
             click.echo(f"{verb} {part}submission {number}")
+    if session.dry_run:
+        return session.show_effects(replies)
     return _finish(session, found, {"changes": changes}, waits=session.wait)
 
 

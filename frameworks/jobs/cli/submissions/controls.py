@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -12,7 +11,7 @@ from frameworks.jobs.cli import display
 from frameworks.jobs.cli.session import Session, with_session
 from frameworks.jobs.cli.submissions import targets
 from mesos_py.base.exit_codes import Exit
-from mesos_py.cli.options import TIME_LIMIT, open_master
+from mesos_py.cli.options import TIME_LIMIT, dry_run_option, open_master
 from mesos_py.cli.output import printable
 from mesos_py.cli.queue_options import start_time
 from mesos_py.cli.work import only
@@ -29,6 +28,7 @@ _numbers_argument: Final = click.argument("numbers", nargs=-1, required=True, me
 
 @click.command()
 @_numbers_argument
+@dry_run_option
 @with_session
 def hold(session: Session, numbers: tuple[str, ...]) -> int:
     """Keep submissions from starting until they are released.
@@ -40,11 +40,12 @@ def hold(session: Session, numbers: tuple[str, ...]) -> int:
     Tasks that already run are not affected. If you hold another user's work, that user cannot
     release it.
     """
-    return _control(session, numbers, "is on hold", session.client.hold)
+    return _control(session, numbers, "hold", "is on hold")
 
 
 @click.command()
 @_numbers_argument
+@dry_run_option
 @with_session
 def release(session: Session, numbers: tuple[str, ...]) -> int:
     """Remove the hold or the start time of submissions.
@@ -53,12 +54,13 @@ def release(session: Session, numbers: tuple[str, ...]) -> int:
     Examples:
       mesos-py job release 41 42
     """
-    return _control(session, numbers, "is released", session.client.release)
+    return _control(session, numbers, "release", "is released")
 
 
 @click.command()
 @_numbers_argument
 @click.option("--until", required=True, metavar="TIME", help="The earliest start.")
+@dry_run_option
 @with_session
 def defer(session: Session, numbers: tuple[str, ...], until: str) -> int:
     """Hold submissions until a time.
@@ -68,12 +70,12 @@ def defer(session: Session, numbers: tuple[str, ...], until: str) -> int:
       mesos-py job defer 41 --until +2h
       mesos-py job defer 41 --until 2030-01-31T22:00
     """
-    act = partial(session.client.defer, start_at=start_time("--until", until))
-    return _control(session, numbers, "is deferred", act)
+    return _control(session, numbers, "defer", "is deferred", start_at=start_time("--until", until))
 
 
 @click.command()
 @_numbers_argument
+@dry_run_option
 @with_session
 def front(session: Session, numbers: tuple[str, ...]) -> int:
     """Move submissions to the front of their owner's queue.
@@ -84,18 +86,11 @@ def front(session: Session, numbers: tuple[str, ...]) -> int:
 
     Nothing is killed. The owner's services, interactive work and higher priorities still go first.
     """
-    # The latest move wins, so begin with the submission that is to start last.
-    act = session.client.move_to_front
-    return _control(session, numbers, "moved to the front", act, last_first=True)
+    return _control(session, numbers, "front", "moved to the front")
 
 
 def _control(
-    session: Session,
-    numbers: Sequence[str],
-    result: str,
-    act: Callable[[int], int],
-    *,
-    last_first: bool = False,
+    session: Session, numbers: Sequence[str], action: str, result: str, **body: object
 ) -> int:
     # Look up all submissions first, so that a mistyped number fails before anything changes.
     found = targets.find_all(session.client, numbers, live=True, changes=True)
@@ -103,21 +98,25 @@ def _control(
         if index is not None:
             reason = f"is one index; name the whole submission, {submission.number}"
             raise InvalidValue("NUMBER", f"{submission.number}_{index}", reason)
-    if last_first:
+    if action == "front":
+        # The latest move wins, so begin with the submission that is to start last.
         found.reverse()
-    changes, code = [], Exit.OK
+    replies, changes, code = [], [], Exit.OK
     for number in (each.submission.number for each in found):
         try:
-            changes.append({"number": number, "count": act(number)})
+            replies.append(session.post(f"/submissions/{number}:{action}", **body))
         except Conflict as error:
             # One submission that has just started must not leave the rest of a sweep unchanged.
             display.say(f"error: {error.message}")
             code = Exit.NEGATIVE
             continue
-        if not session.as_json:
+        changes.append({"number": number, "count": replies[-1]["count"]})
+        if not (session.as_json or session.dry_run):
             rest = "" if changes[-1]["count"] else ", but has no task that waits to start"
             click.echo(f"submission {number} {result}{rest}")
-    if session.as_json:
+    if session.dry_run:
+        session.show_effects(replies)
+    elif session.as_json:
         display.show_json({"changes": changes})
     return code
 
@@ -130,6 +129,7 @@ def _control(
     is_flag=True,
     help="As an operator, ignore the role's maximum, booked starts and the calendar.",
 )
+@dry_run_option
 @with_session
 def extend(session: Session, work: str, seconds: float, force: bool) -> None:
     """Add time to the time limit of running work.
@@ -151,7 +151,8 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
         is_of_job = TASK_ID.fullmatch(work) is not None
         found = instances.lookup(operator, work, live=True, needs_job=is_of_job)
         run = only(found.works, work) if found.works else None
-        if run is not None and run.number is not None and run.match != "job":
+        is_numbered = run is not None and run.match != "job"
+        if run is not None and run.number is not None and is_numbered and not session.dry_run:
             index = targets.load(session.client, [run])[0].only
             count = session.client.extend(run.number, seconds, index=index, force=force)
         else:
@@ -160,6 +161,10 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
                 if run
                 else [instances.only_live_task(operator, found, work)]
             )
+            if session.dry_run:
+                effects = operator.check_extension(tasks, seconds, force=force)
+                session.show_effects([{"effects": effects}])
+                return
             operator.extend_tasks(tasks, seconds, force=force)
             count = len(tasks)
     if session.as_json:
@@ -171,11 +176,11 @@ def extend(session: Session, work: str, seconds: float, force: bool) -> None:
 
 def _running(operator: OperatorClient, job: Work, text: str) -> list[Task]:
     from mesos_py.cli.instances import belongs
-    from mesos_py.model.task_states import is_terminal
+    from mesos_py.model.task_states import TASK_RUNNING
 
     prefix = job.task_prefix + ("" if job.only is None else f"{job.only}.")
     tasks = [each for each in operator.tasks(search=prefix) if belongs(each, prefix)]
-    if not (running := [each for each in tasks if not is_terminal(each.state)]):
+    if not (running := [each for each in tasks if each.state == TASK_RUNNING]):
         raise NotFound("job or task", text, "is not running")
     return running
 

@@ -9,6 +9,7 @@ import click
 from frameworks.jobs.cli import display
 from frameworks.jobs.cli.session import Session, wait_options, with_session
 from frameworks.jobs.cli.submissions import commands, targets
+from mesos_py.cli.options import dry_run_option
 
 
 @click.command()
@@ -31,6 +32,7 @@ def record(session: Session, number: str) -> None:
 @click.command()
 @click.argument("number")
 @click.option("--name", help="Name of the new submission.  [default: NAME-rerun]")
+@dry_run_option
 @wait_options("the new submission ends, and exit with its result")
 @with_session
 def rerun(session: Session, number: str, name: str | None) -> int:
@@ -44,6 +46,9 @@ def rerun(session: Session, number: str, name: str | None) -> int:
     one's outputs. To continue a submission from its outputs, use `job requeue`.
     """
     submission, index = targets.find(session.client, number)
+    if session.dry_run:
+        path = f"/submissions/{submission.number}:rerun"
+        return session.show_effects([session.post(path, index=index, name=name)])
     return commands.report_new(session, session.client.rerun(submission.number, index, name=name))
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any, Final
 
 from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, definitions, effects, volumes
+from frameworks.jobs.core.api.inputs import is_dry
+from frameworks.jobs.core.api.previews import jobs as previews
 from frameworks.jobs.core.control import (
     attempts,
     dependencies,
@@ -23,7 +25,7 @@ from frameworks.jobs.core.control import (
 )
 from frameworks.jobs.core.spec.job import BATCH, SERVICE
 from frameworks.jobs.core.state import naming
-from frameworks.jobs.core.state.records import Job, Version
+from frameworks.jobs.core.state.records import Attempt, Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
 from frameworks.jobs.core.submissions import reruns
@@ -43,6 +45,11 @@ class Outcome:
     warnings: list[str] = field(default_factory=list)
     # Additional keys to include in the reply.
     details: dict[str, object] = field(default_factory=dict)
+
+
+def preview(*parts: list[str]) -> Outcome:
+    """Return the result of a dry run, which has the sentences that describe the change."""
+    return Outcome(changed=False, details={"effects": [line for part in parts for line in part]})
 
 
 def is_current(job: Job, version: Version) -> bool:
@@ -270,6 +277,8 @@ def scale(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
     if version.spec.instances > job.spec.instances:
         access.require_launch(s, caller, version)
         access.require_space(s, job, version)
+    if is_dry(body):
+        return preview(previews.scale(s, job, version), consequences(s, job, version))
     return install(s, caller, job, version, "scale")
 
 
@@ -280,6 +289,9 @@ def restart(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
     if job.stopped:
         raise Conflict(f"job {job.name!r} is stopped; `job start` starts it")
     access.require_launch(s, caller, job.current)
+    if is_dry(body):
+        first = f"this would restart {previews.name_of(job)}"
+        return preview([first], previews.replacing(list(job.attempts.values())))
     return install(s, caller, job, replace(job.current, revision=0), "restart")
 
 
@@ -299,12 +311,22 @@ def rollback(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Out
     access.require_launch(s, caller, version)
     warnings += definitions.check_after(s, version)
     warnings += service_ports.check(s, job, version)
+    if is_dry(body):
+        warnings += consequences(s, job, version, may_run=False)
+        replaced = previews.replacing(_outdated(job, version))
+        return preview(previews.rollback(job, target, version), replaced, warnings)
     diff = definitions.diff(job.current, version)
     rollbacks.reject_current(s, job, target)
     outcome = install(s, caller, job, version, "rollback", is_rollback=True)
     outcome.details = {"restored": target.number, "diff": diff}
     outcome.warnings += warnings
     return outcome
+
+
+def _outdated(job: Job, version: Version) -> list[Attempt]:
+    """Return the instances of a service that do not run a version."""
+    live = (each for each in job.attempts.values() if not (each.stopping or each.run))
+    return [each for each in live if each.revision != version.revision]
 
 
 def _already_rolled_back(job: Job) -> str:
@@ -339,6 +361,9 @@ def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
     ready = sum(a.ready and a.revision == job.current.revision for a in job.attempts.values())
     if ready < (wanted := min(job.spec.update.canary, job.instances)):
         raise Conflict(f"job {job.name!r}: only {ready} of {wanted} canaries are ready")
+    if is_dry(body):
+        first = f"this would promote version {job.current.number} of {previews.name_of(job)}"
+        return preview([first], previews.replacing(_outdated(job, job.current)))
     updates.enter(s, job, "rolling", by("promoted", caller))
     return Outcome()
 
@@ -346,6 +371,8 @@ def promote(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outc
 def stop(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
     """Stop a job's instances and schedule, and keep its definition."""
     grace_s = None if body.get("grace") is None else job_fields.duration("grace", body["grace"])
+    if is_dry(body):
+        return preview(previews.stop(s, caller, job))
     if changed := not job.stopped:
         jobs.stop(s, job, by("stopped", caller))
     if grace_s is not None and job.attempts:
@@ -356,25 +383,10 @@ def stop(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome
 
 def delete(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
     """Stop a job, and remove it once its tasks have ended."""
+    if is_dry(body):
+        return preview(previews.delete(s, caller, job))
     if job.deleting:
         return Outcome(changed=False)
     job.deleting = True
     jobs.stop(s, job, by("deleted", caller))
-    others = (each for each in access.visible_jobs(s, caller) if not each.deleting)
-    warnings = [text for each in others for text in _describe_uses(s, each, job)]
-    return Outcome(warnings=warnings + volumes.kept(s, job))
-
-
-def _describe_uses(s: State, job: Job, used: Job) -> Iterator[str]:
-    """Yield a warning for each way in which `job` depends on the job `used`."""
-    if any(naming.referent(s, job.current, name) is used for name in job.spec.after):
-        yield f"job {job.name!r} names this job in after"
-    # Check earlier versions too, because their tasks may still start until an update or run ends.
-    versions_in_use = [job.current, *(job.versions[run.version] for run in job.active_runs)]
-    if job.type != BATCH and job.stable is not None:
-        versions_in_use.append(job.stable)
-    reads = [e for v in versions_in_use for e in v.reads if naming.referent(s, v, e.job) is used]
-    if reads:
-        template, _, is_required = max(reads, key=lambda each: each.is_required)
-        text = f"job {job.name!r} reads this job's endpoints in template {template.name!r}"
-        yield text + ", so its new tasks will wait" * is_required
+    return Outcome(warnings=previews.uses(s, caller, job) + volumes.kept(s, job))

@@ -31,6 +31,11 @@ def body_of(body: object, *keys: str) -> Json:
     return given
 
 
+def is_dry(body: Mapping[str, object]) -> bool:
+    """Return whether a request only asks what its change would do."""
+    return fields.boolean("dry_run", body.get("dry_run", False))
+
+
 def number_of(text: str) -> object:
     """Convert a string of digits to an integer. Return other text unchanged, to fail validation."""
     return int(text) if text.isdecimal() and len(text) < 20 else text

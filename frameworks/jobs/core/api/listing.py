@@ -80,20 +80,25 @@ def _listing(s: State, caller: Caller, jobs: Iterable[Job]) -> Json:
     return {"jobs": rows, **({"unlisted": unlisted} if unlisted else {})}
 
 
-def _overview(s: State, caller: Caller) -> Json:
+def orphans(s: State, caller: Caller) -> list[Json]:
+    """List the tasks that no stored job accounts for."""
     hints = {
         task_id: {"batch_job" if orphan.run else "service": name}
         for name, orphans in s.rewind.orphans.items()
         for task_id, orphan in orphans.items()
     }
+    return [
+        {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
+        | hints.get(task_id, {})
+        for framework in s.frameworks.values()
+        if access.may_view(caller, framework.account.user)
+        for task_id, agent_id in framework.orphans.items()
+    ]
+
+
+def _overview(s: State, caller: Caller) -> Json:
     return {
-        "orphans": [
-            {"task_id": task_id, "framework_id": framework.id, "agent_id": agent_id}
-            | hints.get(task_id, {})
-            for framework in s.frameworks.values()
-            if access.may_view(caller, framework.account.user)
-            for task_id, agent_id in framework.orphans.items()
-        ],
+        "orphans": orphans(s, caller),
         "storage": {"bytes": s.stored_bytes(), "limit": store.MAX_BYTES},
         **({"warning": s.rewind.hold} if s.rewind.hold else {}),
     }

@@ -28,7 +28,9 @@ def listing(s: State) -> Json:
     rows, explained = [], 0
     for job in sorted((j for j in parts if any(parts[j])), key=demand.precedence):
         version = job.wants[0].version if job.wants else job.current
-        submission, framework = job.submission, s.find_framework(version)
+        framework = s.find_framework(version)
+        # The runs that follow an ended submission belong to its job alone.
+        submission = job.submission if job.submission and job.submission.end_s is None else None
         queued, live = parts[job]
         row = partial(
             QueuedJob,

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from frameworks.jobs.core.api import (
     access,
+    available,
     changes,
     definitions,
     dry_run,
@@ -14,8 +15,10 @@ from frameworks.jobs.core.api import (
     listing,
     proposals,
     queue,
+    requeuing,
     resolving,
     results,
+    runs,
     starting,
     submissions,
     tasks,
@@ -23,7 +26,8 @@ from frameworks.jobs.core.api import (
     volumes,
 )
 from frameworks.jobs.core.api.changes import Outcome
-from frameworks.jobs.core.api.inputs import body_of, number_of, query_of
+from frameworks.jobs.core.api.inputs import body_of, is_dry, number_of, query_of
+from frameworks.jobs.core.api.previews import kills, texts
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.placement import adoption
 from frameworks.jobs.core.scheduler import JobScheduler
@@ -35,7 +39,7 @@ from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
 from mesos_py.model.results import REMOVED_PATH
-from mesos_py.model.run_tasks import TASKS_PATH
+from mesos_py.model.run_tasks import EFFECTS_PATH, TASKS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
@@ -53,8 +57,8 @@ _CHANGES: Final[dict[tuple[str, str], tuple[_Change, tuple[str, ...]]]] = {
     ("POST", "restart"): (changes.restart, ()),
     ("POST", "promote"): (changes.promote, ()),
     ("POST", "rollback"): (changes.rollback, ("version",)),
-    ("POST", "start"): (starting.start, ("env", "scheduled_time", "repeat", "failed")),
-    ("POST", "requeue-unreachable"): (starting.requeue_unreachable, ()),
+    ("POST", "start"): (starting.start, ("env", "scheduled_time", "repeat", "failed", "run")),
+    ("POST", "requeue-unreachable"): (requeuing.requeue_unreachable, ()),
     ("POST", "stop"): (changes.stop, ("grace",)),
     ("DELETE", ""): (changes.delete, ()),
 }
@@ -99,11 +103,18 @@ def handle(
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]
-    given, job = body_of(body, *keys), own or access.find_to_change(s, caller, name)
+    given, job = body_of(body, "dry_run", *keys), own or access.find_to_change(s, caller, name)
     if repeated := _repeated(job, given):
-        return repeated | _name(s, caller, job)
+        return (
+            repeated
+            | _name(s, caller, job)
+            | ({"effects": [texts.REPEATED]} if is_dry(given) else {})
+        )
     _check_state(job, given, allow_deleting=method == "DELETE" or action == "stop")
-    return _finish(s, caller, job, action or "delete", given, change(s, caller, job, given))
+    outcome = change(s, caller, job, given)
+    if is_dry(given):
+        return _reply(job, job.current.number, outcome) | _name(s, caller, job)
+    return _finish(s, caller, job, action or "delete", given, outcome)
 
 
 def _name(s: State, caller: Caller, job: Job) -> Json:
@@ -112,8 +123,10 @@ def _name(s: State, caller: Caller, job: Job) -> Json:
 
 def _read(s: State, caller: Caller, job: Job, action: str, query: Mapping[str, str]) -> Json:
     if not action:
-        limit = number_of(query_of(query, "limit").get("limit", "1000"))
+        limit = number_of(query_of(query, "limit", "actions").get("limit", "1000"))
         status = views.status(s, job, fields.integer("limit", limit, 0, 1_000_000))
+        if fields.choice("actions", query.get("actions", "false"), "true", "false") == "true":
+            status |= available.of_job(s, caller, job)
         return status | _name(s, caller, job)
     # Check access to each version, because an earlier version may have run as another Unix user.
     visible = [each for each in job.versions.values() if access.may_view(caller, each.user)]
@@ -156,6 +169,8 @@ def _endpoints(s: State, caller: Caller, query: Mapping[str, str]) -> Json | lis
 
 _READS: Final[dict[str, _Read]] = {
     "/jobs": _jobs,
+    "/jobs:runs": runs.page,
+    EFFECTS_PATH: kills.effects,
     "/volumes": _volumes,
     "/endpoints": _endpoints,
     RESOLVE_PATH: _resolve,
@@ -174,13 +189,12 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     document, spec, conversions = intake.read(body.get("job"))
     fields.refuse(document, ("grid",), "applies only to a submission; use `mesos-py job submit`")
     s = scheduler.state
-    is_dry = fields.boolean("dry_run", body.get("dry_run", False))
     name = _applied_name(s, caller, spec.name, body)
     existing, job = s.jobs.get(name), proposals.job_for(s, caller, spec, name)
     document, spec = definitions.sized(s, body, document, spec, existing)
     document, spec = definitions.counted(body, document, spec, existing)
     body = body | {"job": document}
-    if not is_dry and (repeated := _repeated(job, body)):
+    if not is_dry(body) and (repeated := _repeated(job, body)):
         return repeated | {"created": repeated["version"] == 1, "diff": [], "restarts": 0}
     _check_state(job, body)
     proposal = proposals.check(scheduler, caller, job, spec, body)
@@ -198,7 +212,7 @@ def _apply(scheduler: JobScheduler, caller: Caller, body: Json) -> Json:
     }
     if is_new and (reloaded := dry_run.reloaded(s, job, version)):
         details["reloads"] = sum(job.type == SYSTEM or a.index < spec.instances for a in reloaded)
-    if is_dry:
+    if is_dry(body):
         unplaced = dry_run.unplaced(s, job, version)
         warnings += changes.consequences(s, job, version) + dry_run.unknown_attributes(s, version)
         warnings += ["the job is stopped, and applying it starts it again"] * job.stopped

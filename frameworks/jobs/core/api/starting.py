@@ -1,41 +1,36 @@
-"""Handle the requests that resume a stopped job, start a manual run or repeat part of a run."""
+"""Handle the requests that resume a stopped job or start a manual run."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from collections.abc import Mapping
 from typing import Any, Final
 
-from frameworks.jobs.core.api import access, changes
-from frameworks.jobs.core.api.changes import Outcome
+from frameworks.jobs.core.api import access, changes, requeuing, scheduled_times
+from frameworks.jobs.core.api.changes import Outcome, preview
+from frameworks.jobs.core.api.inputs import is_dry
+from frameworks.jobs.core.api.previews import texts
+from frameworks.jobs.core.api.previews.jobs import name_of
 from frameworks.jobs.core.control import (
     dependencies,
     dependents,
-    nights,
-    outages,
     parents,
     runs,
-    trails,
 )
 from frameworks.jobs.core.control.nights import time_text
 from frameworks.jobs.core.placement import repeats
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.spec.schedule import Cron
 from frameworks.jobs.core.spec.task import parse_variables
 from frameworks.jobs.core.state.records import Job, Run
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import encode
-from frameworks.jobs.core.submissions import reruns
+from mesos_py.base.human_units import counted, listed
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue, NotFound
-from mesos_py.model.task_input import upload_name
 from mesos_py.security.caller import Caller
 
 MAX_RUN_ENV_BYTES: Final = 4096
 _VARIABLE: Final = "MESOS_PY_SCHEDULED_TIME"
-_FIELD: Final = "scheduled_time"
-_FORMS: Final = "must be a date such as 2030-01-31, or a time such as 2030-01-31T02:30:00Z"
-_END_S: Final = datetime(3000, 1, 1, tzinfo=UTC).timestamp()
+_FIELD: Final = scheduled_times.FIELD
 
 
 def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
@@ -45,16 +40,31 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
         raise InvalidValue("env", _VARIABLE, reason)
     env = parse_variables("env", given)
     access.require_launch(s, caller, job.current)
+    adds_run = fields.boolean("run", body.get("run", True))
     if job.type != BATCH:
         if env:
             raise InvalidValue("env", min(env), "applies only to a batch job")
         fields.refuse(body, (_FIELD, "repeat", "failed"), "applies only to a batch job")
+        if is_dry(body):
+            starts = f"this would start {counted(job.instances, 'instance')} of {name_of(job)}"
+            return preview([starts if job.stopped else f"{name_of(job)} is not stopped"])
         return changes.install(s, caller, job, job.current, "apply", resume=True)
+    if not adds_run:
+        fields.refuse(body, ("env", _FIELD, "repeat", "failed"), "applies only to a new run")
+        return _resume(s, caller, job, body)
     if fields.boolean("failed", body.get("failed", False)):
         fields.refuse(body, ("env", _FIELD, "repeat"), "cannot be combined with failed")
-        return _rerun_failed(s, caller, job)
+        return requeuing.rerun_failed(s, caller, job, body)
     if (held := repeats.held_runs(s, job)) and not (env or body.keys() & {_FIELD, "repeat"}):
-        return _continue(s, job, held)
+        return _continue(s, job, held, body)
+    if job.is_as_submitted:
+        return requeuing.continue_submission(s, caller, job, body)
+    return _start_run(s, caller, job, body, env)
+
+
+def _start_run(
+    s: State, caller: Caller, job: Job, body: Mapping[str, Any], env: dict[str, str]
+) -> Outcome:
     time_s, warnings = None, []
     if "repeat" in body:
         fields.refuse(body, (_FIELD,), "cannot be combined with repeat")
@@ -64,74 +74,56 @@ def start(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcom
             count = f"run {earlier.number} stands for {earlier.times} times"
             warnings.append(f"{count}; this repeats the last, and --scheduled-time names another")
     elif _FIELD in body:
-        time_s = _parse_time(s, job, body[_FIELD])
+        time_s = scheduled_times.parse(s, job, body[_FIELD])
     _check_run(s, job, env)
-    _require_uploads(s, job)
-    if job.stopped:
-        changes.resume_job(s, caller, job)
+    requeuing.require_job_uploads(s, job)
     is_other_night = time_s not in (None, job.last_run and job.last_run.scheduled_s)
     is_backfill = is_other_night and bool(dependents.find(s, job))
-    warnings += _apply_overlap(s, job, is_backfill)
+    warnings += _overlap_warnings(s, job, is_backfill) + _input_warnings(s, job, time_s)
+    if is_dry(body):
+        return preview(_describe_run(s, job, time_s), warnings)
+    if job.stopped:
+        changes.resume_job(s, caller, job)
+    for each in _replaced_runs(job):
+        runs.end(s, job, each, "stopped", "replaced by `job start`")
     run = _add_run(s, job, time_s, warnings)
     run.env, run.backfill = env, is_backfill
     return Outcome(run=run.number, warnings=warnings, details={_FIELD: run.scheduled_s})
 
 
-def requeue_unreachable(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
-    """Run a batch job's tasks on unreachable agents again, without waiting for those agents."""
-    if job.type != BATCH:
-        raise InvalidValue("type", job.type, "only the tasks of a batch job can be requeued")
-    access.require_launch(s, caller, job.current)
-    if lost := [each for each in job.attempts.values() if each.lost_s]:
-        s.log(job, changes.by("unreachable tasks given up", caller))
-        outages.requeue(s, job, lost)
-    run = max((each.run for each in lost), default=None)
-    count = len(lost) + trails.stop_waiting(s, job)
-    return Outcome(bool(count), run, details={"count": count})
-
-
-def _rerun_failed(s: State, caller: Caller, job: Job) -> Outcome:
-    if (run := job.last_run) is None:
-        raise Conflict(f"job {job.name!r} has no runs")
-    if chosen := reruns.unsuccessful(job, run):
-        rerun(s, caller, job, run, chosen)
-    warnings = [] if chosen else [f"run {run.number} has no failed indices"]
-    details: dict[str, object] = {_FIELD: run.scheduled_s, "count": chosen.bit_count()}
-    return Outcome(bool(chosen), run.number, warnings, details)
-
-
-def rerun(s: State, caller: Caller, job: Job, run: Run, chosen: int) -> None:
-    """Validate and queue a rerun of the ended indices in the index set `chosen`."""
-    reruns.check(job, run, chosen)
-    _require_uploads(s, job)
-    if job.is_over and not job.is_as_submitted:
-        access.require_bytes(s, job, job.current, 0)
-    if run.submission is not None and run.submission.end_s is not None:
-        access.require_queue_space(s, run.submission, job.current)
-    reruns.rerun(s, job, run, chosen)
-    if job.stopped:
+def _resume(s: State, caller: Caller, job: Job, body: Mapping[str, Any]) -> Outcome:
+    """Let the schedule or the parents of a stopped batch job start runs again."""
+    if not job.current.has_trigger:
+        raise Conflict(f"job {job.name!r} has neither a schedule nor `after`, so nothing resumes")
+    if is_dry(body):
+        resumes = f"this would let {name_of(job)} run at its next trigger, and start no run now"
+        return preview([resumes if job.stopped else f"{name_of(job)} is not stopped"])
+    if changed := job.stopped:
         changes.resume_job(s, caller, job)
+        # Results that arrived while the job was stopped must not start a run either.
+        if parents.would_trigger(s, job, job.current):
+            parents.mark_used(s, job)
+    return Outcome(changed)
 
 
-def _require_uploads(s: State, job: Job) -> None:
-    """Raise Conflict if the master has deleted the files of a job that had ended."""
-    # Pinned uploads are never deleted, and a master that lacks one copies it from another master.
-    if not job.pins:
-        require_uploads(s, f"job {job.name!r}", job.current.user, job.current.uploads)
+def _describe_run(s: State, job: Job, time_s: float | None) -> list[str]:
+    number, tasks = max(job.runs, default=0) + 1, counted(job.spec.instances, "task")
+    when = "" if time_s is None else f", for {time_text(time_s)}"
+    lines = [f"this would start run {number} of {name_of(job)} with {tasks}{when}"]
+    replaced = {each.number for each in _replaced_runs(job)}
+    lines += texts.stopped_tasks(s, (e for e in job.attempts.values() if e.run in replaced))
+    if names := [repr(each.name) for each in dependents.find(s, job) if not each.stopped]:
+        lines.append(f"if the run succeeds, it can start job {listed(names)}")
+    return lines + requeuing.describe_resuming(job)
 
 
-def require_uploads(s: State, what: str, user: str, digests: Iterable[str]) -> None:
-    """Raise Conflict if the master has listed its uploads, and lacks one of these."""
-    stored = s.stored_uploads
-    if stored is not None and any(upload_name(user, each) not in stored for each in digests):
-        raise Conflict(f"{what}: the master has deleted its uploaded files; submit it again")
-
-
-def _continue(s: State, job: Job, held: list[Run]) -> Outcome:
+def _continue(s: State, job: Job, held: list[Run], body: Mapping[str, Any]) -> Outcome:
     """Resume the runs that were put on hold by a registry restore, instead of adding a run."""
+    warnings = [f"run {run.number} continues from its restored state" for run in held]
+    if is_dry(body):
+        return preview([f"this would release {name_of(job)} from the hold of a restore"], warnings)
     repeats.release(s, job)
     s.wake(job)
-    warnings = [f"run {run.number} continues from its restored state" for run in held]
     s.log(job, "; ".join(warnings))
     return Outcome(run=held[-1].number, warnings=warnings, details={_FIELD: held[-1].scheduled_s})
 
@@ -147,8 +139,13 @@ def _check_run(s: State, job: Job, env: dict[str, str]) -> None:
         raise Conflict(f"job {job.name!r} already has {runs.MAX_ACTIVE_RUNS} active runs")
 
 
-def _apply_overlap(s: State, job: Job, is_backfill: bool) -> list[str]:
-    """Apply `schedule.overlap` to the active runs, and return warnings about the effect."""
+def _replaced_runs(job: Job) -> list[Run]:
+    """Return the active runs that a new run stops."""
+    return job.active_runs if job.spec.schedule and job.spec.schedule.overlap == "replace" else []
+
+
+def _overlap_warnings(s: State, job: Job, is_backfill: bool) -> list[str]:
+    """Return warnings about the effect of `schedule.overlap` on a new run and the active runs."""
     if not (active := job.active_runs):
         return []
     names = f"run{'s' * (len(active) > 1)} {', '.join(str(run.number) for run in active)}"
@@ -157,8 +154,6 @@ def _apply_overlap(s: State, job: Job, is_backfill: bool) -> list[str]:
         return [f"the new run waits for {names} and the jobs that follow to end"]
     if overlap != "replace":
         return _describe_overlap(s, job, names)
-    for run in active:
-        runs.end(s, job, run, "stopped", "replaced by `job start`")
     return [f'the new run stops {names}, because schedule.overlap is "replace"']
 
 
@@ -176,23 +171,28 @@ def _describe_overlap(s: State, job: Job, names: str) -> list[str]:
     return warnings
 
 
-def _add_run(s: State, job: Job, time_s: float | None, warnings: list[str]) -> Run:
-    """Start a manual run, and add warnings about its scheduled time and its parent jobs."""
-    inherited_s = parents.time_s(s, job)
-    if time_s is None:
-        time_s = float(int(s.now.wall_s)) if inherited_s is None else inherited_s
-    elif time_s > s.now.wall_s:
+def _input_warnings(s: State, job: Job, time_s: float | None) -> list[str]:
+    """Return warnings about a manual run's scheduled time and its parent jobs."""
+    inherited_s, warnings = parents.time_s(s, job), []
+    if time_s is not None and time_s > s.now.wall_s:
         warnings.append(f"the scheduled time {time_text(time_s)} is in the future")
     problems = parents.problems(s, job)
     for each in problems:
         outcome = "the new run waits for it" if each.is_busy else "the new run starts anyway"
         warnings.append(f"{each.fact}; {outcome}")
-    if not problems and inherited_s is not None:
-        if time_s != inherited_s:
-            warnings.append(f"after: the latest results are for {time_text(inherited_s)}")
-        elif not parents.obstacles(s, job):
-            # Mark the parents' results as used, so that they do not trigger a second run.
-            parents.mark_used(s, job)
+    if not problems and inherited_s is not None and time_s not in (None, inherited_s):
+        warnings.append(f"after: the latest results are for {time_text(inherited_s)}")
+    return warnings
+
+
+def _add_run(s: State, job: Job, time_s: float | None, warnings: list[str]) -> Run:
+    """Start a manual run, and add a warning if it must wait for a service."""
+    inherited_s, problems = parents.time_s(s, job), parents.problems(s, job)
+    if time_s is None:
+        time_s = float(int(s.now.wall_s)) if inherited_s is None else inherited_s
+    if time_s == inherited_s and not (problems or parents.obstacles(s, job)):
+        # Mark the parents' results as used, so that they do not trigger a second run.
+        parents.mark_used(s, job)
     run = runs.start(s, job, "start", time_s)
     run.needs_parents = bool(job.current.parents) and all(each.is_busy for each in problems)
     if reason := dependencies.hold(s, job, run):
@@ -206,53 +206,3 @@ def _stored_run(job: Job, given: object) -> Run:
         kept = f"has runs {', '.join(map(str, job.runs))}" if job.runs else "has no runs"
         raise NotFound("run", str(number), f"job {job.name!r} {kept}")
     return job.runs[number]
-
-
-def _parse_time(s: State, job: Job, given: object) -> float:
-    """Convert a Unix time, an ISO 8601 time or a date to Unix time in whole seconds."""
-    if isinstance(given, str):
-        time_s = _parse_text(s, job, given)
-    elif isinstance(given, int | float) and not isinstance(given, bool):
-        time_s = given
-    else:
-        raise InvalidValue(_FIELD, given, _FORMS)
-    if not 0 < time_s < _END_S:
-        raise InvalidValue(_FIELD, given, "must be from 1970 to 2999")
-    return float(int(time_s))
-
-
-def _parse_text(s: State, job: Job, given: str) -> float:
-    sources = sorted(parents.sources(s, job, job), key=lambda each: each.name)
-    scheduled = [each for each in sources if each.spec.schedule]
-    # Accept the " UTC" suffix, so that times can be copied from `job status`.
-    text = given.strip().replace(" UTC", "Z")
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        raise InvalidValue(_FIELD, given, _FORMS) from None
-    if not 1970 <= moment.year < 3000:
-        raise InvalidValue(_FIELD, given, "must be from 1970 to 2999")
-    if scheduled and len(text) <= len("2030-01-31"):
-        return max(_time_on(each, moment.date(), given) for each in scheduled)
-    zone = moment.tzinfo or (_zone_of(scheduled[0]) if scheduled else UTC)
-    return moment.replace(tzinfo=zone).timestamp()
-
-
-def _zone_of(job: Job) -> tzinfo:
-    times = job.spec.schedule and job.spec.schedule.times
-    return times.zone if isinstance(times, Cron) else UTC
-
-
-def _time_on(job: Job, day: date, given: str) -> float:
-    """Return the job's scheduled time on a day. Raises InvalidValue unless there is exactly one."""
-    days = day, day + timedelta(days=1)
-    start_s, end_s = (datetime.combine(each, time(), _zone_of(job)).timestamp() for each in days)
-    last_s = nights.last_time_s(job, end_s - 1)
-    if last_s is None or last_s < start_s:
-        amount = "no time"
-    elif (nights.last_time_s(job, last_s - 1) or -1) >= start_s:
-        amount = "several times"
-    else:
-        return last_s
-    reason = f"the schedule of job {job.name!r} has {amount} on that date; add the time of day"
-    raise InvalidValue(_FIELD, given, reason)

@@ -19,6 +19,7 @@ from frameworks.jobs.core.control.rollout import HasRoom
 from frameworks.jobs.core.control.scaling import FindBlocker
 from frameworks.jobs.core.spec.job import BATCH
 from frameworks.jobs.core.state import naming, results
+from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.store import Part
@@ -86,6 +87,16 @@ def stop(s: State, job: Job, reason: str) -> None:
     s.log(job, reason)
     s.wake(job)
     clear(s, job)
+
+
+def ended_by_teardown(s: State, framework: Framework) -> list[Job]:
+    """Return the jobs that a teardown of their framework stops."""
+    own = (job for job in s.jobs.values() if s.find_framework(job.current) is framework)
+    return [
+        job
+        for job in dict.fromkeys((*own, *framework.tasks.values()))
+        if not job.stopped and (job.type != BATCH or job.active_runs or job.current.has_trigger)
+    ]
 
 
 def clear(s: State, job: Job) -> None:

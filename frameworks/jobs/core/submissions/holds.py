@@ -43,16 +43,22 @@ def holder(caller: Caller, job: Job | None) -> str:
     return caller.principal or _ANONYMOUS
 
 
-def require_release(caller: Caller, job: Job | None) -> None:
-    """Raise Forbidden if an operator holds the job's submission, and the caller may not undo that.
+def may_release(caller: Caller, job: Job) -> bool:
+    """Return false if an operator holds the job's submission, and the caller may not undo that.
 
     The holder may release the work, and so may anyone who controls the holder's own work, except
     the owner.
     """
-    if job is None or job.submission is None or not (held_by := job.submission.held_by):
-        return
-    name, number = holder(caller, job), job.submission.number
-    if not name or not (name == held_by or caller.may(Action.TEARDOWN_FRAMEWORKS, held_by)):
+    if job.submission is None or not (held_by := job.submission.held_by):
+        return True
+    name = holder(caller, job)
+    return bool(name) and (name == held_by or caller.may(Action.TEARDOWN_FRAMEWORKS, held_by))
+
+
+def require_release(caller: Caller, job: Job | None) -> None:
+    """Raise Forbidden unless `may_release`."""
+    if job is not None and job.submission is not None and not may_release(caller, job):
+        number, held_by = job.submission.number, job.submission.held_by
         error = caller.denied("job_release", job.name, "an operator holds it")
         text = f"submission {number} is held by {held_by}, and only an operator can release it"
         raise Forbidden(text, **error.fields)

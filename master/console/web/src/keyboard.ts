@@ -4,15 +4,14 @@ import { href } from "./router";
 /** The pages of the menu, with the key that opens each after "g". */
 export const USER_MENU = [
   { page: "", label: "Home", key: "h" },
-  { page: "submissions", label: "Submissions", key: "u" },
-  { page: "jobs", label: "Jobs", key: "j" },
-  { page: "tasks", label: "Tasks", key: "t" },
+  { page: "runs", label: "Runs", key: "j" },
   { page: "agents", label: "Agents", key: "a" },
   { page: "calendar", label: "Calendar", key: "l" },
 ];
 export const OPERATOR_MENU = [
   { page: "overview", label: "Overview", key: "o" },
   { page: "frameworks", label: "Frameworks", key: "f" },
+  { page: "tasks", label: "Tasks", key: "t" },
   { page: "roles", label: "Roles", key: "r" },
   { page: "plan", label: "Plan", key: "p" },
   { page: "reclaims", label: "Reclaims", key: "c" },

@@ -5,9 +5,7 @@ import { clusterName, Empty, Header, Notice } from "./components/basics";
 import { Dialog, Toast } from "./components/dialog";
 import { setMasterTime } from "./format";
 import { Home } from "./home/page";
-import { Jobs } from "./jobs/list";
 import { JobPage } from "./jobs/page";
-import { Submissions } from "./jobs/submissions";
 import { MENU, OPERATOR_MENU, USER_MENU, useShortcuts } from "./keyboard";
 import { useLeader } from "./leader";
 import { Maintenance, Offers, Reclaims } from "./pages/activity";
@@ -22,6 +20,8 @@ import { SearchPage } from "./pages/search";
 import { TaskPage, Tasks } from "./pages/tasks";
 import { PlanPage } from "./plan/page";
 import { href, route } from "./router";
+import { Runs } from "./runs/list";
+import { RunPage } from "./runs/page";
 import { SessionContext } from "./session";
 import "./style.css";
 import { theme, toggleTheme } from "./theme";
@@ -32,12 +32,12 @@ const SESSION_TIMEOUT_MS = 8000;
 const PAGES = new Map<string, ComponentType<{ session: Session }>>([
   ["", Home],
   ["overview", Overview],
-  ["submissions", Submissions],
+  ["runs", Runs],
+  ["run", RunPage],
   ["agents", Agents],
   ["agent", AgentPage],
   ["frameworks", Frameworks],
   ["framework", FrameworkPage],
-  ["jobs", Jobs],
   ["job", JobPage],
   ["tasks", Tasks],
   ["task", TaskPage],
@@ -103,7 +103,8 @@ function Sidebar({ session, onHelp }: { session?: Session; onHelp: () => void })
   const { page } = route.use();
   const [open, setOpen] = useState(false);
   useEffect(() => setOpen(false), [route.value]);
-  const isCurrent = (item: { page: string }) => [page, `${page}s`].includes(item.page);
+  const list = page === "job" ? "runs" : `${page}s`;
+  const isCurrent = (item: { page: string }) => [page, list].includes(item.page);
   const link = (item: { page: string; label: string }) => (
     <a href={href(item.page)} aria-current={isCurrent(item) ? "page" : undefined}>
       {item.label}
@@ -165,9 +166,15 @@ function App() {
   const { page, params } = route.use();
   const [help, setHelp] = useState(false);
   const main = useRef<HTMLElement>(null);
-  const key = [page, params.id, params.framework, params.name, params.number, params.launched].join(
-    " ",
-  );
+  const key = [
+    page,
+    params.id,
+    params.framework,
+    params.name,
+    params.number,
+    params.index,
+    params.launched,
+  ].join(" ");
   useShortcuts(() => setHelp(true));
   useLeader(error, session?.leader ?? "", session?.masters ?? []);
   useEffect(() => session && setMasterTime(session.time), [session]);

@@ -16,6 +16,12 @@ export function query(params: Params): string {
 
 export const href = (page: string, params: Params = {}) => `#/${page}${query(params)}`;
 
+/** Return the parameters of the page of a run such as "41", or of an index such as "41_7". */
+export function runParams(text: string): Params {
+  const [number, index] = text.split("_");
+  return { number, index };
+}
+
 function current(): Route {
   const [page = "", ...rest] = location.hash.replace(/^#\/?/, "").split("?");
   const params = Object.fromEntries(new URLSearchParams(rest.join("?")));

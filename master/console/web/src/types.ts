@@ -85,6 +85,8 @@ export interface Framework extends Ref {
 }
 
 export interface Task extends Ref {
+  /** NUMBER_INDEX, for a task of a submission. */
+  number: string | null;
   framework: Ref;
   agent: Ref;
   role: string;

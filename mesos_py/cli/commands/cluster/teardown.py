@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import click
 
 from mesos_py.cli import completers
-from mesos_py.cli.options import with_master
+from mesos_py.cli.options import dry_run_option, with_master
+from mesos_py.cli.output import printable
 from mesos_py.cli.summaries import SUMMARIES
 
 if TYPE_CHECKING:
@@ -16,8 +17,9 @@ if TYPE_CHECKING:
 
 @click.command(short_help=SUMMARIES["teardown"])
 @click.argument("framework", shell_complete=completers.frameworks)
+@dry_run_option
 @with_master
-def command(client: OperatorClient, *, framework: str) -> None:
+def command(client: OperatorClient, *, framework: str, dry_run: bool) -> None:
     """Remove FRAMEWORK (a name, id or id prefix) and kill all its tasks.
 
     The framework cannot subscribe again with the same id.
@@ -25,5 +27,9 @@ def command(client: OperatorClient, *, framework: str) -> None:
     from mesos_py.cli import find
 
     found = find.framework(client, framework, ended=False)
+    if dry_run:
+        for line in client.check_teardown(found.id.value):
+            click.echo(printable(line))
+        return
     client.teardown(found.id.value)
     click.echo(f"tore down framework {found.id.value} ({found.name})")

@@ -53,6 +53,7 @@ def command(
     from mesos_py.cli import instances
     from mesos_py.cli.copying import endings, records, sweeps
     from mesos_py.cli.copying.copier import Copier, Origin
+    from mesos_py.model.result_tasks import why_not_succeeded
     from mesos_py.model.task_states import is_terminal
 
     def origin_of(task: Task) -> Origin:
@@ -72,7 +73,7 @@ def command(
         is_folder = copier.copy(origin_of(found), source, dest)
         if source.is_outputs:
             records.write_for(client, copier, dest, run)
-            report(dest, endings.why_not_succeeded(found) or unended)
+            report(dest, why_not_succeeded(found) or unended)
         elif is_folder or is_terminal(found.state):
             # In contrast, one file of a running task is a request for its present content.
             report(dest, unended)
@@ -86,7 +87,7 @@ def command(
     for index in range(found.size):
         # The other members of a gang may be stopped when its leader succeeds.
         if not (found.is_gang and index and index in found.tasks):
-            report(str(Path(dest, str(index))), endings.why_not_succeeded(found.tasks.get(index)))
+            report(str(Path(dest, str(index))), why_not_succeeded(found.tasks.get(index)))
     if not copier.code:
         report(dest, unended)
     return copier.finish()

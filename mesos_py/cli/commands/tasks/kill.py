@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import click
 
 from mesos_py.cli import completers
-from mesos_py.cli.options import DURATION, with_master
+from mesos_py.cli.options import DURATION, dry_run_option, with_master
+from mesos_py.cli.output import printable
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import Conflict
 
@@ -30,9 +31,15 @@ if TYPE_CHECKING:
     help="Time between the stop signal and SIGKILL. For a task that is already stopping, the most "
     "time that it has left.  [default: the task's grace period, or the agent's]",
 )
+@dry_run_option
 @with_master
 def command(
-    client: OperatorClient, *, task: str, framework: str | None, grace_s: float | None
+    client: OperatorClient,
+    *,
+    task: str,
+    framework: str | None,
+    grace_s: float | None,
+    dry_run: bool,
 ) -> None:
     """Kill one TASK (a number, name or ID).
 
@@ -65,5 +72,9 @@ def command(
             f"or kill one by {one}"
         )
     victim = instances.only_live_task(client, found, task)
+    if dry_run:
+        for line in client.check_kill(victim.framework_id.value, victim.task_id.value):
+            click.echo(printable(line))
+        return
     client.kill_task(victim.framework_id.value, victim.task_id.value, grace_s=grace_s)
     click.echo(f"killing task {victim.task_id.value}")

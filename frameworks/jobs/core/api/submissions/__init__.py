@@ -8,6 +8,7 @@ from typing import Final
 from frameworks.jobs.core.api.inputs import query_of
 from frameworks.jobs.core.api.submissions import (
     actions,
+    details,
     following,
     queries,
     recording,
@@ -28,6 +29,7 @@ def _limits(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
 
 # The listing is routed separately, because it is the only read that a job's credential may make.
 _READS: Final = {
+    "/submissions/details": details.details,
     "/submissions/limits": _limits,
     "/submissions/tasks": following.changes,
     RECORD_PATH: recording.record,

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 from frameworks.common import job_fields
-from frameworks.jobs.core.api import access, changes, coarse_states, starting
-from frameworks.jobs.core.api.inputs import body_of, number_of
-from frameworks.jobs.core.api.submissions import queries, updating
+from frameworks.jobs.core.api import access, changes, coarse_states, requeuing
+from frameworks.jobs.core.api.inputs import body_of, is_dry, number_of
+from frameworks.jobs.core.api.previews import texts
+from frameworks.jobs.core.api.submissions import previews, queries, updating
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.control import attempts, gangs, outages
 from frameworks.jobs.core.state import index_sets
@@ -37,6 +39,10 @@ class _Call(NamedTuple):
     job: Job | None
     indices: list[int]
 
+    @property
+    def is_dry(self) -> bool:
+        return is_dry(self.body)
+
     def in_state(self, *states: str) -> list[int]:
         coarse, known = coarse_states.OF_SUBMISSION, self.progress.last_known_state_of
         return [index for index in self.indices if coarse[known(index)] in states]
@@ -56,10 +62,11 @@ def handle(s: State, caller: Caller, number: str, action: str, given: object) ->
     submission = find(s, caller, number)
     job, request_id = s.ledger.job_of(submission), body.get("request_id", "")
     if job is not None and request_id in job.requests:
-        return {"count": job.requests[request_id][-1]}
+        effects = {"effects": [texts.REPEATED]} if is_dry(body) else {}
+        return {"count": job.requests[request_id][-1], **effects}
     indices = _indices(body, submission.count)
     reply = change(_Call(s, caller, body, Progress(s, submission), job, indices))
-    if job is not None and reply["count"]:
+    if job is not None and reply["count"] and not is_dry(body):
         # Do not deduplicate "signal" requests. The master sends the signal only after this handler
         # returns, so a retried request must send the signal again.
         if request_id and action != "signal":
@@ -124,11 +131,19 @@ def _indices(body: Json, count: int) -> list[int]:
 def _cancel(call: _Call) -> Json:
     s, job, run, body = call.s, call.job, call.progress.run, call.body
     grace_s = job_fields.duration("grace", body["grace"]) if "grace" in body else None
-    active = call.in_state("pending", "running", "stopping")
+    submission, active = call.progress.submission, call.in_state("pending", "running", "stopping")
+    if job is not None and run is None and (later := job.active_runs):
+        text = f"submission {submission.number} has ended, but its job has run {later[0].number}"
+        raise Conflict(f"{text}; `mesos-py job stop {job.name}` stops that run")
     if job is None or not active:
-        return {"count": 0}
+        return {"count": 0} | (
+            {"effects": previews.nothing(submission, "cancel")} if call.is_dry else {}
+        )
+    if call.is_dry:
+        effects = previews.cancel(s, call.caller, submission, active, call.tasks())
+        return {"count": len(active), "effects": effects}
     reason = changes.by("cancelled", call.caller)
-    if run is not None and len(call.indices) == call.progress.submission.count:
+    if run is not None and len(call.indices) == submission.count:
         cancelling.cancel_all(s, job, reason)
     elif run is not None:
         cancelling.cancel(s, job, index_sets.of(active), reason)
@@ -155,20 +170,25 @@ def _requeue(call: _Call) -> Json:
     ended = call.in_state("failed", "cancelled") if only_failed else call.in_state(*ENDED)
     live = [] if only_failed else call.tasks()
     lost = [each for each in live if each.lost_s]
-    if call.progress.is_gang and run.end_s is None:
-        if live or ended:
-            gangs.restart(s, job, run, Attempt.REQUEUED)
-        outages.requeue(s, job, lost)
-        return {"count": int(bool(live or ended))}
-    whole_gang = index_sets.span(0, run.instances) if call.progress.is_gang else 0
-    if chosen := ended and (whole_gang or index_sets.of(ended)):
-        reruns.check(job, run, chosen)
-    for each in live:
-        attempts.stop(s, job, each, Attempt.REQUEUED)
+    is_gang = call.progress.is_gang
+    indices = {*ended, *(0 if is_gang else each.index for each in live)}
+    # An active gang restarts as a whole, and an ended one runs all its members again.
+    restarts_gang = is_gang and run.end_s is None
+    chosen = 0
+    if ended and not restarts_gang:
+        chosen = index_sets.span(0, run.instances) if is_gang else index_sets.of(ended)
+        requeuing.check_rerun(s, job, run, chosen)
+    if call.is_dry:
+        return {"count": len(indices), "effects": previews.requeue(s, call.progress, indices, live)}
+    if not restarts_gang:
+        for each in live:
+            attempts.stop(s, job, each, Attempt.REQUEUED)
+    elif indices:
+        gangs.restart(s, job, run, Attempt.REQUEUED)
     outages.requeue(s, job, lost)
     if chosen:
-        starting.rerun(s, call.caller, job, run, chosen)
-    return {"count": len(ended) + len(live)}
+        requeuing.rerun(s, call.caller, job, run, chosen)
+    return {"count": len(indices)}
 
 
 def _signal(call: _Call) -> Json:
@@ -191,12 +211,19 @@ def _note(call: _Call) -> Json:
     return {"count": min(len(tasks), len(call.indices))}
 
 
-def _control(call: _Call, *, must_wait: bool = True, **values: object) -> Json:
-    """Set the fields of a submission that determine when its waiting indices start."""
+def _control(
+    call: _Call, describe: Callable[[int], list[str]], *, must_wait: bool = True, **values: object
+) -> Json:
+    """Set the fields of a submission that determine when its waiting indices start.
+
+    For a dry run, `describe` gets the number of those indices.
+    """
     fields.refuse(call.body, ("indices",), "this action applies to a whole submission")
     submission, count = call.progress.submission, len(call.in_state("pending"))
     if call.job is None or (must_wait and not count):
         raise Conflict(f"submission {submission.number} has no waiting task")
+    if call.is_dry:
+        return {"count": count, "effects": describe(count)}
     for name, value in values.items():
         setattr(submission, name, value)
     call.s.ledger.save(submission)
@@ -206,22 +233,28 @@ def _control(call: _Call, *, must_wait: bool = True, **values: object) -> Json:
 
 def _hold(call: _Call) -> Json:
     held_by = call.progress.submission.held_by or holds.holder(call.caller, call.job)
-    return _control(call, is_held=True, held_by=held_by)
+    return _control(call, partial(previews.hold, call.progress), is_held=True, held_by=held_by)
 
 
 def _release(call: _Call) -> Json:
     holds.require_release(call.caller, call.job)
-    return _control(call, must_wait=False, is_held=False, held_by="", start_at_s=0.0)
+    effects = previews.release(call.s, call.progress.submission)
+    return _control(
+        call, lambda _: effects, must_wait=False, is_held=False, held_by="", start_at_s=0.0
+    )
 
 
 def _defer(call: _Call) -> Json:
     holds.require_release(call.caller, call.job)
     start_at_s = holds.start_time(call.body.get("start_at"))
-    return _control(call, is_held=False, held_by="", start_at_s=start_at_s)
+    describe = partial(previews.defer, call.s, call.progress, start_at_s=start_at_s)
+    return _control(call, describe, is_held=False, held_by="", start_at_s=start_at_s)
 
 
 def _front(call: _Call) -> Json:
-    return _control(call, front_s=call.s.now.wall_s)
+    return _control(
+        call, lambda _: previews.front(call.progress.submission), front_s=call.s.now.wall_s
+    )
 
 
 def _update(call: _Call) -> Json:
@@ -245,14 +278,14 @@ def _renew(call: _Call) -> Json:
 FOR_TASKS: Final = ("cancel", "requeue", "signal", "note")
 # Maps each action to its handler and the body fields that the handler accepts.
 ALL: Final[dict[str, tuple[Callable[[_Call], Json], tuple[str, ...]]]] = {
-    "cancel": (_cancel, ("grace",)),
-    "requeue": (_requeue, ("failed",)),
+    "cancel": (_cancel, ("grace", "dry_run")),
+    "requeue": (_requeue, ("failed", "dry_run")),
     "signal": (_signal, ("signal",)),
     "note": (_note, ("message", "cause")),
-    "hold": (_hold, ()),
-    "release": (_release, ()),
-    "defer": (_defer, ("start_at",)),
-    "front": (_front, ()),
+    "hold": (_hold, ("dry_run",)),
+    "release": (_release, ("dry_run",)),
+    "defer": (_defer, ("start_at", "dry_run")),
+    "front": (_front, ("dry_run",)),
     "update": (_update, updating.KEYS),
     "renew": (_renew, ("fed",)),
 }

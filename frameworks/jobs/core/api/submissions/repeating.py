@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from frameworks.jobs.core.api import starting
-from frameworks.jobs.core.api.inputs import body_of
-from frameworks.jobs.core.api.submissions import actions, submitting
+from frameworks.jobs.core.api import requeuing
+from frameworks.jobs.core.api.inputs import body_of, is_dry
+from frameworks.jobs.core.api.previews import texts
+from frameworks.jobs.core.api.submissions import actions, previews, submitting
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
 from frameworks.jobs.core.spec.files import has_files
@@ -15,6 +16,7 @@ from frameworks.jobs.core.spec.job import parse_job
 from frameworks.jobs.core.state import recipes
 from frameworks.jobs.core.state.records import Job
 from frameworks.jobs.core.state.submission import RUN, Submission
+from mesos_py.base.human_units import counted
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.model import entry_scripts
@@ -26,11 +28,11 @@ _SUFFIX: Final = "-rerun"
 
 def rerun(scheduler: JobScheduler, caller: Caller, number: str, given: object) -> Json:
     """Submit the same code, parameters and versions again, for all indices or for one."""
-    s, body = scheduler.state, body_of(given, "index", "name", "secrets")
+    s, body = scheduler.state, body_of(given, "index", "name", "secrets", "dry_run")
     earlier = actions.find(s, caller, number)
     job = s.ledger.job_of(earlier)
     recipe = recipes.find(earlier, job)
-    if reason := _obstacle(caller, earlier, recipe):
+    if reason := obstacle(caller, earlier, recipe):
         raise Conflict(f"submission {earlier.number} cannot be repeated, because {reason}")
     assert recipe is not None
     index = None
@@ -40,7 +42,7 @@ def rerun(scheduler: JobScheduler, caller: Caller, number: str, given: object) -
         index = None
     if not (job and job.pins):
         uploads = parse_job(recipe.document).task.uploads
-        starting.require_uploads(s, f"submission {earlier.number}", earlier.user, uploads)
+        requeuing.require_uploads(s, f"submission {earlier.number}", earlier.user, uploads)
     stem = earlier.name.removesuffix(_SUFFIX)[: submitting.MAX_NAME - len(_SUFFIX)]
     document = _for_index(recipe.document, index) | {"name": body.pop("name", stem + _SUFFIX)}
     body |= {"job": document, "defaults": {"role": earlier.role, "user": earlier.user}}
@@ -55,10 +57,19 @@ def rerun(scheduler: JobScheduler, caller: Caller, number: str, given: object) -
         body["outputs_from"] = {"number": parent, "index": position}
     name = str(earlier.number) if index is None else f"{earlier.number}_{index}"
     place = earlier.place if index is None else [index, earlier.count]
-    return submitting.submit(scheduler, caller, body, submitting.Repeat(name, place, recipe))
+    reply = submitting.submit(scheduler, caller, body, submitting.Repeat(name, place, recipe))
+    if not is_dry(body):
+        return reply
+    if "number" in reply:
+        return reply | {"effects": [texts.REPEATED]}
+    lines = previews.rerun(earlier, index, document["name"])
+    if count := reply["unplaced"]:
+        lines.append(f"then {counted(count, 'task')} would wait: {reply['unplaced_reason']}")
+    return reply | {"effects": [*lines, *reply["warnings"]]}
 
 
-def _obstacle(caller: Caller, earlier: Submission, recipe: recipes.Recipe | None) -> str:
+def obstacle(caller: Caller, earlier: Submission, recipe: recipes.Recipe | None) -> str:
+    """Return why the caller cannot repeat a submission, or ""."""
     if earlier.owner not in (None, caller.principal):
         return f"it belongs to {earlier.owner!r}"
     if earlier.token is not None:

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from frameworks.common import job_fields
 from frameworks.jobs.core.api import access, changes, definitions, dry_run, proposals, results
-from frameworks.jobs.core.api.inputs import body_of
+from frameworks.jobs.core.api.inputs import body_of, is_dry
 from frameworks.jobs.core.api.submissions import following, queries
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.scheduler import JobScheduler
@@ -99,7 +99,7 @@ def submit(
     access.require_disk(s)
     access.require_framework(s, version)
     access.require_queue_space(s, submission, version)
-    if fields.boolean("dry_run", body.get("dry_run", False)):
+    if is_dry(body):
         plan = dry_run.unplaced(s, job, version)._asdict() | {"user": version.user}
         return plan | _warning_keys(warnings + dry_run.unknown_attributes(s, version))
     s.files.hold(job, version)

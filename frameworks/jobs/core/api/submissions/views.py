@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from operator import attrgetter
 from typing import Final
 
@@ -76,6 +77,11 @@ class Viewer:
             wall_s = self._s.now.wall_s
             view["records"] = [_record(progress, index, cause, wall_s) for index in indices]
         return view
+
+    def records(self, progress: Progress, indices: Iterable[int]) -> list[Json]:
+        """Return the records of some indices."""
+        cause = waits.cause(progress.job)[0] if progress.job is not None else ""
+        return [_record(progress, index, cause, self._s.now.wall_s) for index in indices]
 
     def _wait(self, job: Job) -> tuple[str, str]:
         """Return why the queued indices have not started, as a cause code and a message."""

@@ -2,7 +2,7 @@ import { useLive } from "../api";
 import { Card, Empty, Header, Loaded, Notice } from "../components/basics";
 import { PagedTable, useListParams } from "../components/table";
 import { amount } from "../format";
-import { RecentlyEnded } from "../jobs/submissions";
+import { RecentlyEnded } from "../runs/list";
 import { agentColumns, agentNote } from "../pages/agents";
 import { route } from "../router";
 import type { Agent, Page, Session } from "../types";

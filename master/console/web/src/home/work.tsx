@@ -7,8 +7,12 @@ import type { Entries, Entry } from "./types";
 /** Name some work, as a link if the user may view the work in full. */
 export function WorkName({ entry }: { entry: Entry }) {
   const name = entry.number ? `#${entry.number} ${entry.name}` : entry.name;
-  if (entry.job)
-    return <NameLink name={name} to={href("job", { name: entry.job, number: entry.number })} />;
+  if (entry.job) {
+    const { number, job } = entry;
+    return (
+      <NameLink name={name} to={number ? href("run", { number }) : href("job", { name: job })} />
+    );
+  }
   if (entry.framework_id)
     return <NameLink name={name} to={href("framework", { id: entry.framework_id })} />;
   return (
@@ -18,12 +22,17 @@ export function WorkName({ entry }: { entry: Entry }) {
   );
 }
 
+/** Say when work that has a `start_time` starts. */
+export function startText(row: Entry): string {
+  const when = row.run_state === "held" ? "after" : row.start_is_certain ? "within" : "in about";
+  return `${when} ${period(row.start_time! - now())}`;
+}
+
 function timing(row: Entry) {
   if (!["held", "waiting", "starting"].includes(row.run_state))
     return <TimeLeft until={row.end_time} />;
   if (!row.start_time) return row.time_limit ? `asks for ${period(row.time_limit)}` : "–";
-  const when = row.run_state === "held" ? "after" : row.start_is_certain ? "within" : "in about";
-  return `starts ${when} ${period(row.start_time - now())}`;
+  return `starts ${startText(row)}`;
 }
 
 const runsOnGpus = (row: Entry) => row.run_state === "running" && !!row.resources.gpus;

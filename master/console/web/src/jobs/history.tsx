@@ -4,6 +4,7 @@ import { CopyButton } from "../components/copy";
 import { Table } from "../components/table";
 import { duration, now, number } from "../format";
 import { href, route } from "../router";
+import { DownloadResults } from "../runs/download";
 import { Repeat, RollBack } from "./actions";
 import type { History, Run, Status, Version } from "./types";
 
@@ -68,10 +69,17 @@ export const Runs = ({ job }: { job: Status }) => (
           {
             title: "Actions",
             class: "number",
-            cell: (row) =>
-              !!row.run &&
-              !["running", "succeeded"].includes(row.state) &&
-              job.state !== "deleting" && <Repeat job={job} run={row.run} />,
+            cell: (row) => (
+              <div class="actions">
+                {row.has_launched && (
+                  <DownloadResults
+                    params={{ name: job.name, run: row.run! }}
+                    name={`Download results of run ${row.run}`}
+                  />
+                )}
+                {job.repeatable.includes(row.run!) && <Repeat job={job} run={row.run!} />}
+              </div>
+            ),
           },
         ]}
       />
@@ -127,8 +135,9 @@ export const Versions = ({ job }: { job: Status }) => (
               title: "Actions",
               class: "number",
               cell: (row) =>
-                row.version < job.version &&
-                job.state !== "deleting" && <RollBack job={job} version={row.version} />,
+                job.restorable.includes(row.version) && (
+                  <RollBack job={job} version={row.version} />
+                ),
             },
           ]}
         />

@@ -12,7 +12,7 @@ import { PagedTable, Table, type Column } from "../components/table";
 import { number, plural } from "../format";
 import { href } from "../router";
 import { ForwardHint, PortLinks } from "./ports";
-import type { Instance, Status, TaskRef } from "./types";
+import type { Instance, Status, TaskRef, Wait } from "./types";
 import { usageColumns } from "./usage";
 
 export const taskHref = (task: TaskRef, tab?: string) =>
@@ -61,16 +61,16 @@ const LOGS: Column<Instance> = {
   ),
 };
 
-export const Waits = ({ job }: { job: Status }) => (
-  <Card title="Why instances wait">
+export const Waits = ({ waits, ofRun }: { waits: Wait[]; ofRun?: boolean }) => (
+  <Card title={ofRun ? "Why it waits" : "Why instances wait"}>
     <ul class="findings">
-      {job.waits.map((wait) => (
+      {waits.map((wait) => (
         <li>
           {wait.count > 0 && (
             <strong>
-              {plural(wait.count, "instance")}
+              {plural(wait.count, ofRun ? "task" : "instance")}
               {wait.indices && ` (${wait.indices})`}
-              {!!wait.run && ` of run ${wait.run}`}:{" "}
+              {!!wait.run && !ofRun && ` of run ${wait.run}`}:{" "}
             </strong>
           )}
           {wait.reason}

@@ -1,3 +1,4 @@
+import { useEffect } from "preact/hooks";
 import { useLive } from "../api";
 import {
   Badge,
@@ -17,14 +18,12 @@ import {
 } from "../components/basics";
 import { useListParams } from "../components/table";
 import { amounts, number, period, plural } from "../format";
-import { TaskDetails } from "../pages/task-details";
-import { route } from "../router";
+import { href, route } from "../router";
+import { instanceCounts, JobsOff } from "../runs/list";
 import type { Session } from "../types";
-import { Actions, isSubmission } from "./actions";
+import { Actions } from "./actions";
 import { Definition, Events, hasStarted, Runs, Versions } from "./history";
 import { Ended, Instances, Waits } from "./instances";
-import { instanceCounts, JobsOff } from "./list";
-import { originFacts, PastSubmission, Results } from "./results";
 import type { Run, Status, Update } from "./types";
 
 const UpdateProgress = ({ job, update }: { job: Status; update: Update }) => (
@@ -62,27 +61,11 @@ const RunProgress = ({ run }: { run: Run }) => (
   </Card>
 );
 
-// The jobs API lists this many ended tasks. Up to here, a table of results would repeat them.
-const MAX_ENDED = 10;
-
-const isSingle = (job: Status) => isSubmission(job) && job.instances === 1;
-
-/** Show the command and the usage charts of a job's current or last task. */
-function OnlyTask({ job }: { job: Status }) {
-  const row = job.task_count ? job.tasks.rows[0] : job.ended[0];
-  if (!row) return null;
-  const where = { framework: row.framework_id, task: row.task_id };
-  const task = { active: !row.end_time, started: row.start_time, resources: job.resources };
-  return <TaskDetails key={row.task_id} where={where} task={task} shared={false} />;
-}
-
 const Summary = ({ job }: { job: Status }) => (
   <>
     <Card>
       <Facts
         items={[
-          ["Number", job.submission],
-          ...originFacts(job),
           ["Resources of each task", amounts(job.resources)],
           [
             "Time limit",
@@ -134,20 +117,12 @@ const Summary = ({ job }: { job: Status }) => (
     )}
     {job.runs
       .filter((run, index) => run.state === "running" || (run.state === "failed" && !index))
-      .filter(() => !isSingle(job) || !(job.task_count || job.waiting))
       .map((run) => (
         <RunProgress run={run} />
       ))}
-    {job.waits.length > 0 && <Waits job={job} />}
-    {(job.task_count > 0 || !isSubmission(job)) && <Instances job={job} />}
-    {isSubmission(job) && (job.grid || job.ended.length >= MAX_ENDED) && (
-      <Results
-        number={job.submission!}
-        framework={job.framework_ids.length === 1 ? job.framework_ids[0] : undefined}
-      />
-    )}
+    {job.waits.length > 0 && <Waits waits={job.waits} />}
+    <Instances job={job} />
     {job.ended.length > 0 && <Ended job={job} />}
-    {isSingle(job) && <OnlyTask job={job} />}
   </>
 );
 
@@ -160,11 +135,11 @@ const TABS = [
 ];
 
 function JobDetails() {
-  const { name, number, tab } = route.use().params;
+  const { name, tab } = route.use().params;
   const live = useLive<Status>("job", { name, ...useListParams() });
-  const isReplaced = live.data && String(live.data.submission) !== number;
-  if (number && (live.error?.status === 404 || isReplaced))
-    return <PastSubmission number={number} />;
+  const number = live.data?.is_submission && live.data.submission;
+  useEffect(() => void (number && location.replace(href("run", { number }))), [number]);
+  if (number) return null;
   return (
     <Loaded title="Job" live={live}>
       {(job) => {
@@ -172,11 +147,7 @@ function JobDetails() {
         const View = tabs.find((each) => each.tab === tab)?.View ?? Summary;
         return (
           <>
-            <Header
-              title={job.name}
-              parent={job.submission ? ["submissions", "Submissions"] : ["jobs", "Jobs"]}
-              state={stateOf(job)}
-            >
+            <Header title={job.name} parent={["runs", "Runs"]} state={stateOf(job)}>
               <Actions job={job} />
             </Header>
             <Choice

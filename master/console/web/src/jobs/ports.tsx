@@ -28,13 +28,6 @@ export const PortLinks = ({ row }: { row: Instance }) => (
 /** Show the command that forwards the TCP ports of the first listed instance that has any. */
 export function ForwardHint({ job }: { job: Status }) {
   const row = job.tasks.rows.find((each) => Object.keys(each.tcp_ports ?? {}).length);
-  // A batch job declares no ports, but often runs a notebook or TensorBoard.
-  if (job.submission && job.running && job.instances === 1)
-    return (
-      <p class="progress">
-        To reach a port of this job, run <code>mesos-py forward {job.submission} PORT</code>.
-      </p>
-    );
   if (!row) return null;
   const index = job.instances > 1 ? ["--index", row.index] : [];
   const ports = Object.values(row.tcp_ports!);

@@ -1,4 +1,5 @@
 // The objects of docs/reference/jobs-api.md, as master/console/pages/jobs.py passes them on.
+import type { Params } from "../router";
 import type { Amounts, Page, Ref } from "../types";
 
 export interface Update {
@@ -68,26 +69,6 @@ export interface TaskRef {
   agent: Ref;
 }
 
-/** What a submission runs. */
-export interface Origin {
-  command?: string;
-  grid?: Record<string, string[]>;
-  git?: { commit: string; changed: boolean };
-  rerun_of?: string;
-}
-
-export interface Submission extends Origin {
-  number: number;
-  name: string;
-  job: string;
-  run_state: string;
-  owner?: string;
-  user: string;
-  count: number;
-  resources: Amounts;
-  end_time?: number;
-}
-
 /** What an ended task has used. Memory is in bytes. */
 export interface Usage {
   cpu_time?: number;
@@ -113,17 +94,30 @@ export interface Instance extends TaskRef, Usage {
   exit_code?: number | null;
 }
 
-export interface Status extends Job, Origin {
+export interface Wait {
+  run: number | null;
+  count: number;
+  indices: string;
+  reason: string;
+}
+
+export interface Status extends Job {
   tasks: Page<Instance>;
   task_count: number;
   task_limit: number;
   task_prefix: string;
   addresses: Record<string, string>;
   framework_ids: string[];
-  may_change: boolean;
+  /** Set if the job is only a submission, which has a page of its own. */
+  is_submission?: boolean;
+  actions: string[];
+  extension: Params | null;
+  /** The runs that can be repeated, and the versions that can be restored. */
+  repeatable: number[];
+  restorable: number[];
   ended: Instance[];
   runs: Run[];
-  waits: { run: number; count: number; indices: string; reason: string }[];
+  waits: Wait[];
 }
 
 export interface Version {
@@ -139,10 +133,4 @@ export interface History {
   versions: Version[];
   runs: Run[];
   events: { time: number; message: string }[];
-}
-
-export interface Change {
-  changed: boolean;
-  warnings: string[];
-  run: number | null;
 }

@@ -97,13 +97,16 @@ export function isBinary(data: Uint8Array): boolean {
   return odd > 0.3 * data.length;
 }
 
+/** Let the browser stream the content of a download ticket to a file. */
+export function save(ticket: string, name: string): void {
+  const href = `download${query({ ticket })}`;
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+}
+
 /** Let the browser stream the file to disk. Return the number of bytes lost to rotation. */
 export async function download(source: Source): Promise<number> {
   const { start } = await read(source, 0, 1);
-  const href = `download${query(await get<{ ticket: string }>("download", source))}`;
-  Object.assign(document.createElement("a"), {
-    href,
-    download: source.path.split("/").at(-1) + (start ? ".partial" : ""),
-  }).click();
+  const { ticket } = await get<{ ticket: string }>("download", source);
+  save(ticket, source.path.split("/").at(-1) + (start ? ".partial" : ""));
   return start;
 }

@@ -1,4 +1,4 @@
-import { call, useLive } from "../api";
+import { useLive } from "../api";
 import {
   Badge,
   Card,
@@ -16,17 +16,17 @@ import {
   Time,
 } from "../components/basics";
 import { Copyable } from "../components/copy";
-import { Action } from "../components/dialog";
+import { Change } from "../components/change";
 import { Explanation, waitingNote } from "../components/explanation";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
-import { amounts, number, plural } from "../format";
+import { amounts, number } from "../format";
 import { route } from "../router";
 import type { Amounts, Framework, Page } from "../types";
 import { TaskList } from "./tasks";
 
 interface Details extends Framework {
   revision: string;
-  may_change: boolean;
+  actions: string[];
   principal: string;
   hostname: string;
   webui_url: string;
@@ -127,10 +127,6 @@ function WebLink({ url }: { url: string }) {
 
 export function FrameworkPage() {
   const { id } = route.use().params;
-  async function teardown(revision: string) {
-    await call("TEARDOWN", { framework_id: { value: id } }, revision);
-    return "The framework was torn down.";
-  }
   return (
     <Loaded title="Framework" live={useLive<Details>("framework", { id })}>
       {(framework) => (
@@ -140,20 +136,15 @@ export function FrameworkPage() {
             parent={["frameworks", "Frameworks"]}
             state={framework.state}
           >
-            {framework.may_change && framework.state !== "completed" && (
-              <Action
+            {framework.actions.includes("teardown") && (
+              <Change
+                change="teardown"
+                params={{ id, revision: framework.revision }}
                 label="Tear down"
                 verb="Tear down framework"
                 title={`Tear down ${framework.name}?`}
                 danger
-                revision={framework.revision}
-                run={() => teardown(framework.revision)}
-              >
-                <p>
-                  This kills {plural(framework.tasks, "task")} and removes the framework. It cannot
-                  subscribe with this ID again.
-                </p>
-              </Action>
+              />
             )}
           </Header>
           <Card>

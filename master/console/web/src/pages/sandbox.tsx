@@ -72,16 +72,10 @@ function Directory({
 }
 
 export function Sandbox({ where }: { where: Where }) {
-  const { path = "", file } = route.use().params;
+  const { page, params } = route.use();
+  const { path = "", file } = params;
   const link = (path: string, file?: string) =>
-    href("task", {
-      framework: where.framework,
-      id: where.task,
-      launched: where.launched,
-      tab: "sandbox",
-      path,
-      file,
-    });
+    href(page, { ...params, q: "", sort: "", offset: "", path, file });
   const parts = path ? path.split("/") : [];
   const full = [...parts, file].join("/");
   return (

@@ -2,9 +2,8 @@ import { useLive } from "../api";
 import { Card, Empty, Header, Loaded, Search } from "../components/basics";
 import { Table, type Column } from "../components/table";
 import { number } from "../format";
-import { JOB_COLUMNS } from "../jobs/list";
-import { SUBMISSION_COLUMNS } from "../jobs/submissions";
 import { href, route, type Params } from "../router";
+import { RUN_COLUMNS } from "../runs/list";
 import type { Page, Session } from "../types";
 import { agentColumns } from "./agents";
 import { FRAMEWORK_COLUMNS } from "./frameworks";
@@ -42,10 +41,7 @@ export function SearchPage({ session }: { session: Session }) {
       </Header>
       {q ? (
         <>
-          {session.jobs && <Results title="Jobs" columns={JOB_COLUMNS} params={{ q }} />}
-          {session.jobs && (
-            <Results title="Submissions" columns={SUBMISSION_COLUMNS} params={{ q }} />
-          )}
+          {session.jobs && <Results title="Runs" columns={RUN_COLUMNS} params={{ q }} />}
           <Results title="Tasks" columns={TASK_COLUMNS} params={{ q }} />
           <Results title="Frameworks" columns={FRAMEWORK_COLUMNS} params={{ q, state: "all" }} />
           <Results title="Agents" columns={agentColumns(session)} params={{ q }} />

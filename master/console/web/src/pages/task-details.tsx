@@ -124,15 +124,25 @@ function Usage({ usage, task, shared }: Pick<Details, "usage"> & { task: Task; s
   );
 }
 
-export function TaskDetails(props: { where: Where; task: Task; shared: boolean }) {
+export function TaskDetails(props: {
+  where: Where;
+  task: Task;
+  shared: boolean;
+  usageOnly?: boolean;
+}) {
   const live = useLive<Details>("task-details", props.where);
   if (live.error && !live.data)
-    return <Missing title="Command and usage" why={`Not available: ${live.error.message}`} />;
+    return (
+      <Missing
+        title={props.usageOnly ? "Usage" : "Command and usage"}
+        why={`Not available: ${live.error.message}`}
+      />
+    );
   return (
     <Loaded live={live}>
       {({ command, usage }) => (
         <>
-          <Command command={command} />
+          {!props.usageOnly && <Command command={command} />}
           <Usage usage={usage} task={props.task} shared={props.shared} />
         </>
       )}

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { call, useLive } from "../api";
+import { useLive } from "../api";
 import {
   AgentLink,
   Badge,
@@ -19,21 +19,21 @@ import {
   stateOf,
   Time,
 } from "../components/basics";
+import { Change } from "../components/change";
 import { Copyable } from "../components/copy";
-import { Action } from "../components/dialog";
 import { Waiting } from "../components/explanation";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
 import { amount, duration, now } from "../format";
 import type { Where } from "../logs/file";
 import { FileView } from "../logs/view";
-import { href, route, type Params } from "../router";
+import { href, route, runParams, type Params } from "../router";
 import type { Page, Task } from "../types";
 import { Sandbox } from "./sandbox";
 import { TaskDetails } from "./task-details";
 
 interface Details extends Task {
   revision?: string;
-  may_change?: boolean;
+  actions: string[];
   job: string | null;
   precedence: number;
   user: string;
@@ -69,7 +69,9 @@ export const TASK_COLUMNS: Column<Task>[] = [
   {
     title: "Task",
     sort: "name",
-    cell: (row) => <NameLink name={row.name} to={taskHref(row)} />,
+    cell: (row) => (
+      <NameLink name={row.number ? `#${row.number} ${row.name}` : row.name} to={taskHref(row)} />
+    ),
   },
   { title: "State", sort: "state", cell: (row) => <Badge state={stateOf(row)} /> },
   { title: "Framework", cell: (row) => <FrameworkLink to={row.framework} /> },
@@ -178,7 +180,7 @@ function TaskTable({ filter }: { filter: Params }) {
   return <HistoryTable key={`${state} ${q}`} filter={{ ...filter, q, state }} />;
 }
 
-function RecentTable({ filter }: { filter: Params }) {
+export function RecentTable({ filter }: { filter: Params }) {
   const live = useLive<Page<Task>>("tasks", {
     ...useListParams(),
     state: route.use().params.state,
@@ -228,7 +230,7 @@ const Summary = ({ task, where }: { task: Details; where: Where }) => (
       <Facts
         items={[
           ["ID", <Copyable text={task.id} />],
-          ["Job", task.job && <JobLink name={task.job} />],
+          ["Job", !task.number && task.job && <JobLink name={task.job} />],
           ["Framework", <FrameworkLink to={task.framework} />],
           ["Agent", <AgentLink to={task.agent} />],
           ["Role", <RoleLink name={task.role} />],
@@ -280,74 +282,72 @@ const Summary = ({ task, where }: { task: Details; where: Where }) => (
   </>
 );
 
+const OUTPUT_TABS: [string, string][] = [
+  ["", "Summary"],
+  ["stdout", "stdout"],
+  ["stderr", "stderr"],
+  ["sandbox", "Sandbox"],
+];
+
+export const OutputTabs = ({ label }: { label: string }) => (
+  <Choice
+    tabs
+    name="tab"
+    label={label}
+    reset={["path", "file", "q", "sort", "offset"]}
+    options={OUTPUT_TABS}
+  />
+);
+
+/** Show the log or the sandbox that a tab of `OutputTabs` selects. */
+export const Output = ({ tab, where }: { tab: string; where: Where }) =>
+  tab === "sandbox" ? (
+    <Sandbox where={where} />
+  ) : (
+    <FileView key={tab} source={{ ...where, path: tab }} />
+  );
+
+function parentOf({ number, job }: Details): [string, string, Params?] {
+  if (number) return ["run", `Run ${number}`, runParams(number)];
+  return job ? ["job", `Job ${job}`, { name: job }] : ["tasks", "Tasks"];
+}
+
 export function TaskPage() {
-  const { framework = "", id = "", launched, tab } = route.use().params;
-  const where = { framework, task: id, launched };
-  async function kill(revision?: string) {
-    await call(
-      "KILL_TASK",
-      { framework_id: { value: framework }, task_id: { value: id } },
-      revision,
-    );
-    return "The task is being killed.";
-  }
+  const { framework, id = "", launched, tab } = route.use().params;
   return (
     <Loaded title="Task" live={useLive<Details>("task", { framework, id, launched })}>
-      {(task) => (
-        <>
-          <Header
-            title={task.name}
-            parent={task.job ? ["job", `Job ${task.job}`, { name: task.job }] : ["tasks", "Tasks"]}
-            state={stateOf(task)}
-          >
-            {task.active && task.may_change && (
-              <Action
-                label="Kill"
-                verb="Kill task"
-                title={`Kill ${task.name}?`}
-                danger
-                revision={task.revision}
-                run={() => kill(task.revision)}
-              >
-                <p>
-                  The task gets its stop signal, and SIGKILL after its grace period. Its framework
-                  may start it again.
-                </p>
-              </Action>
+      {(task) => {
+        const where = { framework: task.framework.id, task: id, launched };
+        return (
+          <>
+            <Header title={task.name} parent={parentOf(task)} state={stateOf(task)}>
+              {task.actions.includes("kill") && (
+                <Change
+                  change="kill"
+                  params={{ framework: task.framework.id, id, revision: task.revision }}
+                  label="Kill"
+                  verb="Kill task"
+                  title={`Kill ${task.name}?`}
+                  danger
+                />
+              )}
+            </Header>
+            {task.note && (
+              <Notice tone={task.active || task.state === "KILLED" ? "warn" : "bad"}>
+                {task.note}
+              </Notice>
             )}
-          </Header>
-          {task.note && (
-            <Notice tone={task.active || task.state === "KILLED" ? "warn" : "bad"}>
-              {task.note}
-            </Notice>
-          )}
-          {task.reclaim && (
-            <Notice>
-              This task is being <a href={href("reclaims", { q: id })}>reclaimed</a>; its deadline
-              is <Time at={task.reclaim.deadline} />.
-            </Notice>
-          )}
-          <Choice
-            tabs
-            name="tab"
-            label="Task views"
-            reset={["path", "file", "q", "sort", "offset"]}
-            options={[
-              ["", "Summary"],
-              ["stdout", "stdout"],
-              ["stderr", "stderr"],
-              ["sandbox", "Sandbox"],
-            ]}
-          />
-          {tab === "sandbox" ? (
-            <Sandbox where={where} />
-          ) : tab ? (
-            <FileView key={tab} source={{ ...where, path: tab }} />
-          ) : (
-            <Summary task={task} where={where} />
-          )}
-        </>
-      )}
+            {task.reclaim && (
+              <Notice>
+                This task is being <a href={href("reclaims", { q: id })}>reclaimed</a>; its deadline
+                is <Time at={task.reclaim.deadline} />.
+              </Notice>
+            )}
+            <OutputTabs label="Task views" />
+            {tab ? <Output tab={tab} where={where} /> : <Summary task={task} where={where} />}
+          </>
+        );
+      }}
     </Loaded>
   );
 }

@@ -25,6 +25,7 @@ def test_operator_call_spec_requires_explicit_permission_and_mutation_fields(fie
 def test_only_get_calls_and_known_exceptions_are_marked_read_only_operator_calls():
     read_only = {name for name, spec in SPECS.items() if not spec.mutates}
     assert {name for name in read_only if not name.startswith("GET_")} == {
+        "CHECK_CHANGE",
         "CHECK_CONNECTIVITY",
         "CHECK_PLAN",
         "EXPLAIN",

@@ -3,7 +3,7 @@
 import csv
 import io
 
-from mesos_py.cli.copying.records import table_of
+from mesos_py.model.run_records import table_of
 
 
 def test_table_keeps_each_value_as_text_and_lets_no_formula_run(tmp_path):
@@ -15,7 +15,9 @@ def test_table_keeps_each_value_as_text_and_lets_no_formula_run(tmp_path):
     ]
     (tmp_path / "1").mkdir()
     rows = list(
-        csv.DictReader(io.StringIO(table_of({"grid": {"v": []}, "indices": indices}, tmp_path)))
+        csv.DictReader(
+            io.StringIO(table_of({"grid": {"v": []}, "indices": indices}, lambda _: False))
+        )
     )
     assert [each["v"] for each in rows] == plain + [f"'{each}" for each in formulas]
     assert rows[1] == {"index": "1", "v": "-1e-4", "state": "failed", "folder": "1"}

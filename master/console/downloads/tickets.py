@@ -1,4 +1,4 @@
-"""Sandbox downloads that the browser streams to disk.
+"""Downloads that the browser streams to disk.
 
 A download link cannot send an Authorization header. The page therefore first makes an authenticated
 request for a single-use ticket, which goes into the link's URL.
@@ -6,7 +6,9 @@ request for a single-use ticket, which goes into the link's URL.
 
 from __future__ import annotations
 
+import contextlib
 import secrets
+from collections.abc import AsyncGenerator, Callable
 from typing import Final, NamedTuple
 
 from aiohttp import web
@@ -31,10 +33,26 @@ _HEADERS: Final = {
 }
 
 
-class Ticket(NamedTuple):
-    """A single-use permission to download one sandbox file as `caller`."""
+# Yields the bytes of a download, which it reads as the caller.
+type Content = Callable[[OperatorService, Caller], AsyncGenerator[bytes]]
 
-    file: ReadLogRequest
+
+async def read_file(
+    file: ReadLogRequest, operator: OperatorService, caller: Caller
+) -> AsyncGenerator[bytes]:
+    """Yield one sandbox file. Raises NotFound if log rotation leaves a gap in it."""
+    expected: int | None = None
+    async for chunk in operator.sandboxes.read_log(file, caller):
+        if expected is not None and chunk.offset != expected:
+            raise NotFound("log", file.path, describe_gap(expected, chunk.offset))
+        expected = chunk.offset + len(chunk.data)
+        yield chunk.data
+
+
+class Ticket(NamedTuple):
+    """A single-use permission to download some content as `caller`."""
+
+    content: Content
     caller: Caller
     expires_s: float
 
@@ -46,13 +64,13 @@ class Downloads:
         self._guard = guard
         self._tickets: dict[str, Ticket] = {}
 
-    def issue(self, file: ReadLogRequest, caller: Caller, now_s: float) -> str:
+    def issue(self, content: Content, caller: Caller, now_s: float) -> str:
         """Issue a download ticket and return its key. At the limit, drop the caller's oldest."""
         tickets = self._tickets = {k: t for k, t in self._tickets.items() if now_s < t.expires_s}
         own = [key for key, each in tickets.items() if each.caller.principal == caller.principal]
         if len(own) >= MAX_TICKETS_PER_PRINCIPAL:
             del tickets[own[0]]
-        tickets[key := secrets.token_urlsafe()] = Ticket(file, caller, now_s + TICKET_S)
+        tickets[key := secrets.token_urlsafe()] = Ticket(content, caller, now_s + TICKET_S)
         return key
 
     def redeem(self, key: str, now_s: float) -> Ticket:
@@ -63,8 +81,10 @@ class Downloads:
         return ticket
 
     async def stream(self, request: web.Request, operator: OperatorService) -> web.StreamResponse:
-        """Send the file for the request's ticket, aborting if the ticket's holder loses access."""
-        file, caller, _ = self.redeem(request.query.get("ticket", ""), operator.now().monotonic_s)
+        """Send the content of the request's ticket, and abort if its holder loses access."""
+        content, caller, _ = self.redeem(
+            request.query.get("ticket", ""), operator.now().monotonic_s
+        )
 
         def abort(_: object) -> None:
             # Ending the response normally would pass a partial file off as complete.
@@ -73,14 +93,11 @@ class Downloads:
 
         response = web.StreamResponse(headers=_HEADERS)
         untrack = self._guard.track(caller, abort, caller.recheck)
-        expected: int | None = None
         try:
-            async for chunk in operator.sandboxes.read_log(file, caller):
-                if expected is not None and chunk.offset != expected:
-                    raise NotFound("log", file.path, describe_gap(expected, chunk.offset))
-                expected = chunk.offset + len(chunk.data)
-                await response.prepare(request)
-                await response.write(chunk.data)
+            async with contextlib.aclosing(content(operator, caller)) as parts:
+                async for data in parts:
+                    await response.prepare(request)
+                    await response.write(data)
         except MesosPyError as error:
             if not response.prepared:
                 raise

@@ -1,0 +1,1 @@
+"""Downloads of single files and of the results of whole runs."""
