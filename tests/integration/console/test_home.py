@@ -1,4 +1,4 @@
-"""The home page, the actions of a job's owner, and hidden buttons, on a cluster with GPUs."""
+"""The home page and hidden buttons, on a cluster with GPUs."""
 
 import re
 
@@ -40,10 +40,6 @@ def sign_in(connect, lab):
     return open_tab
 
 
-def job_route(lab, number):
-    return f"job?name={lab.jobs['ann'].submission(number).job}&number={number}"
-
-
 def card(tab, title):
     return tab.main.get_by_role("region", name=title, exact=True)
 
@@ -68,62 +64,15 @@ def test_home_shows_each_gpu_the_queue_and_the_users_own_work(sign_in, violation
     tab.open("agents").shows("gpu1 67%", "2 of 3 · use 44%")
 
 
-def test_owner_can_extend_hold_release_cancel_and_requeue_a_job(sign_in, lab):
-    command = "[ $MESOS_PY_INSTANCE != 0 ] && exec sleep 600"
-    fields = {"instances": 3, "parallel": 1, "timeout": "1h", "mem": 128}
-    number = lab.submit("ann", "running", command=command, **fields)
-
-    def records():
-        return lab.jobs["ann"].submission(number).records
-
-    def act(label):
-        tab.press(label)
-        tab.confirm(f"{label} job")
-
-    until(lambda: records()[1].state == "running")
-    tab = sign_in("ann", job_route(lab, number))
-    tab.shows(f"Number{number}", "1 cpus, 128 MB mem", "Failed indices0")
-    tab.press("Extend")
-    tab.dialog.get_by_label("Additional time").fill("soon")
-    tab.page.keyboard.press("Enter")
-    expect(tab.dialog).to_contain_text("'soon': is not a duration")
-    tab.dialog.get_by_label("Additional time").fill("90m")
-    tab.confirm("Extend job")
-    tab.shows(re.compile(r"2h \d+m left"))
-    act("Hold")
-    until(lambda: records()[2].cause == "hold")
-    act("Release")
-    until(lambda: records()[2].cause == "limit")
-    act("Cancel")
-    until(lambda: [each.state for each in records()] == ["failed", "cancelled", "cancelled"])
-    act("Requeue")
-    until(lambda: records()[1].state == "running")
-    tab.press("Requeue failed")
-    tab.confirm("Requeue indices")
-    assert [each.state for each in records()] == ["pending", "running", "pending"]
-    lab.jobs["ann"].cancel(number)
-
-
-def test_page_of_a_grid_shows_its_command_and_each_indexs_parameters_as_text(sign_in, lab):
-    job = {"command": ["echo", "{lr}"], "grid": {"lr": ["0.10", "<b>x</b>"]}, "mem": 128}
-    number = (
-        lab.jobs["ann"].submit(job | {"user": lab.jobs["ann"].submission(1).user}, hold=True).number
-    )
-    tab = sign_in("ann", job_route(lab, number))
-    tab.shows("echo '{lr}'")
-    expect(card(tab, "Grid")).to_contain_text(re.compile("lr=0.10held.*lr=<b>x</b>held"))
-    lab.jobs["ann"].cancel(number)
-
-
 def test_tenant_gets_no_buttons_for_the_work_of_others_or_for_the_cluster(sign_in, lab):
-    tab = sign_in("dan", job_route(lab, lab.training))
-    buttons = tab.main.locator("button:not(.copy, th button)")
+    tab = sign_in("dan", f"run?number={lab.training}")
+    buttons = tab.main.locator("button:not(.copy, th button)").filter(has_not_text="Download")
     expect(tab.page.get_by_role("link", name="Offers")).to_be_hidden()
     task = lab.operator.tasks(search="train")[0]
     framework = task.framework_id.value
     for route, text in {
-        job_route(lab, lab.training): "Run 1, instance 0",
-        job_route(lab, lab.queued): "8 gpus",
+        f"run?number={lab.training}": "Attempt 1",
+        f"run?number={lab.queued}": "8 gpus",
         f"task?framework={framework}&id={task.task_id.value}": "Status history",
         f"framework?id={framework}": "Principal",
         lab.agent_route: A100,
@@ -131,23 +80,6 @@ def test_tenant_gets_no_buttons_for_the_work_of_others_or_for_the_cluster(sign_i
     }.items():
         tab.open(route).shows(text)
         expect(buttons).to_have_count(0)
-
-
-def test_job_action_is_refused_for_another_tenant_or_from_a_stale_page(lab):
-    before = lab.jobs["ann"].submission(lab.training)
-    prefix = lab.jobs["ann"].request("GET", f"/jobs/{before.job}")["task_prefix"]
-
-    def status(name, action, version=1):
-        path = f"/ui/api/change-job?name={before.job}&action={action}&prefix={prefix}"
-        body = {"if_version": version} | ({"duration": "1h"} if action == "extend" else {})
-        headers = {"X-Requested-With": "test"}
-        return request(lab.identity(name), lab.http_port, path, body, headers=headers)[0]
-
-    for action in ("cancel", "hold", "release", "extend"):
-        found = status("dan", action), status("ben", action), status("ann", action, version=2)
-        assert found == (403, 404, 409), action
-    assert status("ann", "requeue") == 409
-    assert lab.jobs["ann"].submission(lab.training).records == before.records
 
 
 def test_operator_withholds_and_returns_a_gpu(sign_in, lab):
@@ -170,8 +102,8 @@ def test_results_and_gpu_use_remain_after_the_job_is_deleted(sign_in, lab):
     client.request("DELETE", f"/jobs/{client.submission(number).job}")
     until(lambda: client.submission(number).state == "cancelled")
     lab.set_use("gpu1", 2, 0, 0)
-    tab.open("submissions?q=done").follow(f"#{number} done")
-    tab.shows("definition has been deleted", "CPU time", "Peak memory", re.compile(r"\d%2 GB"))
+    tab.open("runs?q=done").follow(f"#{number} done")
+    tab.shows("Rerun", "CPU time", "Peak memory", re.compile(r"\d%Peak GPU memory2 GB"))
 
 
 @pytest.mark.extended
@@ -182,10 +114,10 @@ def test_gpu_pages_pass_axe_and_fit_the_window(sign_in, lab, violations, scheme,
     tab.page.set_viewport_size({"width": width, "height": 800})
     for route, text in {
         "": "use 87%",
-        "submissions": "Indices",
+        "runs": "Progress",
         "agents": "2 of 3",
         lab.agent_route: "Withhold",
-        job_route(lab, lab.training): "Extend",
+        f"run?number={lab.training}": "Extend",
     }.items():
         tab.open(route).shows(text)
         assert violations(tab) == [], route

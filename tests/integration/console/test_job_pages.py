@@ -92,8 +92,8 @@ def pages(cluster):
         wait_for(client, "shop/web", running=3)
         wait_for(client, "broken", version=3, state="running")
     return {
-        "jobs": ["shop/web", "awaiting promotion", "3 waiting", "rolled back"],
-        "jobs?state=attention": ["1–4 of 4", LONG_NAME, "array", "broken"],
+        "runs": ["shop/web", "awaiting promotion", "3 waiting", "rolled back"],
+        "runs?state=attention": ["1–4 of 4", LONG_NAME, "array", "broken"],
         "job?name=shop/web": ["Update to version 2", "canary", "http=31", MARKUP],
         "job?name=shop/web&q=canary": ["1–1 of 1"],
         "job?name=shop/web&tab=versions": ["Version 1", "stable", MARKUP],
@@ -113,15 +113,16 @@ def pages(cluster):
 def test_job_links_to_its_logs_and_back_and_can_be_scaled(tab, client):
     apply(client, "linked")
     wait_for(client, "linked", ready=1)
-    tab.open("jobs").follow("linked")
+    tab.open("runs").follow("linked")
     tab.follow("stdout of Instance 0")
     tab.shows("serving")
     tab.follow("Job linked")
     tab.press("Scale")
     tab.dialog.get_by_label("Instances").fill("two")
-    tab.page.keyboard.press("Enter")
-    expect(tab.dialog).to_contain_text("'two': must be a whole number")
+    expect(tab.dialog).to_contain_text("Instances: 'two': must be an integer")
+    expect(tab.dialog.get_by_role("button", name="Scale job")).to_be_disabled()
     tab.dialog.get_by_label("Instances").fill("2")
+    expect(tab.dialog).to_contain_text("from 1 to 2 instances")
     tab.confirm("Scale job")
     wait_for(client, "linked", ready=2)
 
@@ -140,17 +141,17 @@ def test_action_from_a_stale_page_or_with_bad_input_changes_nothing(cluster, cli
     apply(client, "guarded", PAUSED, retries=1)
     before = client.request("GET", "/jobs/guarded")
 
-    def status(action, body, name="guarded", prefix=before["task_prefix"]):
-        path = f"/ui/api/change-job?name={name}&action={action}&prefix={prefix}"
+    def status(action, version, body=b"{}", name="guarded", prefix=before["task_prefix"]):
+        query = f"name={name}&action={action}&revision={prefix}+{version}&request_id=r"
+        path = f"/ui/api/change?change=job&{query}"
         headers = {"X-Requested-With": "test"}
         return request(Identity(), port_of(cluster), path, body, headers=headers)[0]
 
-    for action in ("start", "stop", "rollback", "delete"):
-        assert status(action, {"if_version": 1}) == 409
-        assert status(action, {"if_version": 2}, prefix="deleted") == 409
-        assert status(action, {}) == status(action, []) == status(action, b"{") == 400
-    assert status("", {"if_version": 2}) == status("export", {"if_version": 2}) == 400
-    assert status("stop", {"if_version": 2}, name="guarded:history") == 400
+    for action in ("run", "stop", "rollback", "delete"):
+        assert status(action, 1) == status(action, 2, prefix="deleted") == 409
+        assert status(action, "") == status(action, 2, b"[]") == status(action, 2, b"{") == 400
+    assert status("", 2) == status("export", 2) == 400
+    assert status("stop", 2, name="guarded:history") == 400
     assert client.request("GET", "/jobs/guarded") == before
 
 
@@ -168,7 +169,7 @@ def test_job_views_show_plain_text_pass_axe_and_fit_the_window(
         expect(tab.main).not_to_contain_text(re.compile(f"{SECRET}|undefined|NaN|null"))
         assert violations(tab) == [], route
         assert tab.page.evaluate("document.documentElement.scrollWidth") <= width, route
-    tab.open("job?name=array").press("Start")
+    tab.open("job?name=array").press("Run now")
     assert violations(tab) == []
 
 
@@ -205,9 +206,9 @@ def test_service_actions_take_effect_after_confirmation(tab, client):
 @pytest.mark.extended
 def test_batch_starts_with_variables_and_its_run_links_to_the_task_history(tab, client):
     apply(client, "report", PAUSED, command='echo "got $DAY"')
-    tab.open("job?name=report&tab=runs").press("Start")
+    tab.open("job?name=report&tab=runs").press("Run now")
     tab.dialog.get_by_label("Variables").fill("DAY=a=b\nOTHER=\n")
-    tab.confirm("Start job")
+    tab.confirm("Start run")
     tab.shows("succeeded 1 of 1")
     tab.follow("Run 1")
     tab.main.get_by_role("row").filter(has_text="finished").get_by_role("link").first.click()
@@ -218,11 +219,11 @@ def test_batch_starts_with_variables_and_its_run_links_to_the_task_history(tab, 
 @pytest.mark.extended
 def test_failed_run_is_repeated_with_its_scheduled_time(tab, client):
     apply(client, "night", PAUSED, command="exit $((MESOS_PY_RUN == 1))")
-    tab.open("job?name=night&tab=runs").press("Start")
+    tab.open("job?name=night&tab=runs").press("Run now")
     tab.dialog.get_by_label("Scheduled time").fill("2020-01-31")
-    tab.confirm("Start job")
+    tab.confirm("Start run")
     tab.press("Repeat run 1")
-    tab.confirm("Repeat job")
+    tab.confirm("Repeat run")
     tab.shows("succeeded 1 of 1")
 
     runs = client.request("GET", "/jobs/night")["runs"]
@@ -230,23 +231,20 @@ def test_failed_run_is_repeated_with_its_scheduled_time(tab, client):
 
 
 @pytest.mark.extended
-def test_list_starts_with_a_valid_example_and_pages_1000_jobs_by_keyboard(
+def test_list_starts_empty_and_pages_1000_jobs_by_keyboard(
     connect, violations, tmp_path
 ):
     with new_cluster(tmp_path) as cluster, JobClient(cluster.address) as client:
         tab = connect(port_of(cluster)).open()
         tab.shows("Home")
         tab.page.keyboard.type("gj")
-        tab.shows("No jobs")
+        tab.shows("No runs")
         assert violations(tab) == []
-        client.request(
-            "POST", "/jobs", body={"job": tomllib.loads(tab.main.locator("pre").inner_text())}
-        )
-        for number in range(999):
+        for number in range(1000):
             apply(client, f"job-{number:03}", PAUSED)
         tab.shows("1–50 of 1,000")
         tab.press("Next")
-        tab.shows("job-050")
+        tab.shows("job-949")
         tab.page.keyboard.type("/job-777")
         tab.shows("1–1 of 1")
         tab.page.keyboard.press("Tab")
@@ -257,7 +255,7 @@ def test_list_starts_with_a_valid_example_and_pages_1000_jobs_by_keyboard(
 @pytest.mark.extended
 def test_job_pages_name_the_flag_that_turned_jobs_off(connect, tmp_path):
     with new_cluster(tmp_path, jobs="off") as cluster:
-        for route in ("jobs", "job?name=web"):
+        for route in ("runs", "job?name=web", "run?number=1"):
             connect(port_of(cluster)).open(route).shows("Jobs are turned off", "--jobs off")
 
 
@@ -277,7 +275,7 @@ def test_orphan_of_a_restored_registry_is_listed_and_can_be_killed(connect, viol
         shutil.rmtree(cluster.master.work_dir)
         backup.rename(cluster.master.work_dir)
         cluster.master.start()
-        tab = connect(port_of(cluster)).open("jobs")
+        tab = connect(port_of(cluster)).open("runs")
         tab.shows("the registry is suspect")
         cluster.operator.execute(Call(type=Call.ACCEPT_REGISTRY))
         tab.shows("No stored job accounts for 1 task")
@@ -285,7 +283,7 @@ def test_orphan_of_a_restored_registry_is_listed_and_can_be_killed(connect, viol
         tab.main.get_by_role("region", name="Orphaned tasks").get_by_role("link").first.click()
         tab.press("Kill")
         tab.confirm("Kill task")
-        tab.open("jobs").shows("other")
+        tab.open("runs").shows("other")
         expect(tab.main).not_to_contain_text("Orphaned tasks")
 
 
@@ -299,7 +297,7 @@ def test_tenant_sees_and_changes_only_its_own_jobs(connect, tmp_path):
                 apply(client, f"of-{owner}", user=user)
                 prefix = client.request("GET", f"/jobs/of-{owner}")["task_prefix"]
         for name, count in (("admin", 3), ("alice", 2)):
-            tab = connect(cluster.http_port, "https", ignore_https_errors=True).open("jobs")
+            tab = connect(cluster.http_port, "https", ignore_https_errors=True).open("runs")
             tab.main.get_by_label("Token or secret").fill(tokens[name])
             tab.press("Sign in")
             tab.shows(f"1–{count} of {count}")
@@ -307,9 +305,9 @@ def test_tenant_sees_and_changes_only_its_own_jobs(connect, tmp_path):
         tab.open("job?name=of-bob").shows("Not found")
         tab.open("job?name=of-admin").shows("Owneradmin")
         expect(tab.main.get_by_role("button", name="Stop")).to_have_count(0)
-        path = f"/ui/api/change-job?name=of-admin&action=stop&prefix={prefix}"
+        path = f"/ui/api/change?change=job&name=of-admin&action=stop&revision={prefix}+1&request_id=r"
         script, alice = {"X-Requested-With": "test"}, cluster.identity("alice")
-        _, text = request(alice, cluster.http_port, path, {"if_version": 1}, headers=script)
+        _, text = request(alice, cluster.http_port, path, b"{}", headers=script)
         assert b"not authorized" in text
         tab.open("job?name=of-alice").shows("of-alice")
         tab.press("Stop")

@@ -74,7 +74,7 @@ def pages(cluster, framework):
     return {
         "": ["north", f"shop {MARKUP}", "Queue"],
         "overview?range=1h": ["Overview"],
-        "submissions": ["No submissions"],
+        "runs": ["No runs"],
         "overview": ["Failed tasks0", "Unhealthy agents0"],
         "reservations": ["No reservations"],
         "volumes": ["No persistent volumes"],

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from master.console.downloads import MAX_TICKETS_PER_PRINCIPAL, TICKET_S, Downloads
+from master.console.downloads.tickets import MAX_TICKETS_PER_PRINCIPAL, TICKET_S, Downloads
 from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.security.caller import Caller, Login, Policy
 from mesos_py.v1.agent_pb2 import ReadLogRequest

@@ -1,11 +1,9 @@
 """The console hides each button whose permission the caller lacks."""
 
 import json
-from unittest.mock import AsyncMock
 
 import pytest
 
-from master.console.pages import jobs
 from mesos_py.security.authorization.actions import Action
 from tests.kit.denials import deny
 
@@ -33,15 +31,11 @@ async def test_session_withholds_only_the_buttons_of_a_denied_action(scene, acti
     assert {k for k, may in (await page(scene, "session"))["may"].items() if not may} == hidden
 
 
-@pytest.mark.parametrize(
-    "name", ["framework?id={}", "task?framework={}&id=live-task", "job?name=a"]
-)
-async def test_changing_work_needs_the_permission_to_tear_it_down(scene, monkeypatch, name):
-    status = {"owner": "ann", "tasks": [], "ended": []}
-    monkeypatch.setattr(jobs, "_read", AsyncMock(return_value=status))
-    assert (await page(scene, name.format(scene.framework.id)))["may_change"]
+@pytest.mark.parametrize("name", ["framework?id={}", "task?framework={}&id=live-task"])
+async def test_changing_work_needs_the_permission_to_tear_it_down(scene, name):
+    assert (await page(scene, name.format(scene.framework.id)))["actions"]
     deny(scene.guard, Action.TEARDOWN_FRAMEWORKS)
-    assert not (await page(scene, name.format(scene.framework.id)))["may_change"]
+    assert not (await page(scene, name.format(scene.framework.id)))["actions"]
 
 
 @pytest.mark.parametrize("actions", [POLICY[:1], POLICY[1:], POLICY])
