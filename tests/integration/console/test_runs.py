@@ -28,6 +28,8 @@ def lab():
         grid = {"lr": ["0.10", "0.5", MARKUP]}
         command = ["sh", "-c", script, "{lr}"]
         made.grid = made.submit("ann", "failed", name="grid", command=command, grid=grid)
+        # Connect before the first leak check.
+        made.operator.tasks()
         yield made
 
 

@@ -72,7 +72,7 @@ class History:
         queue = {}
         for each in self.world.queue():
             # The master can know of a task that the job scheduler has given up.
-            if each.job is not None:
+            if each.job is not None and not each.job.is_service:
                 counts = queue.setdefault(each.job.job, Counter())
                 counts[each.run_state] += each.waiting + len(each.tasks)
         listed = peek("/jobs:tasks")

@@ -49,9 +49,9 @@ def command(
       mesos-py kill --grace 0s train  # at once
       mesos-py kill 41_7              # index 7 of submission 41
 
-    The task's job may replace it: a service always does, and a run does if it has retries left. To
-    end work for good, use `mesos-py job cancel` or `mesos-py job stop`. A sweep or gang without an
-    index, a name that several active runs share, and a run that has not started are refused.
+    A service replaces the task, and an index of a run fails without a retry. To end work for good,
+    use `mesos-py job cancel` or `mesos-py job stop`. A sweep or gang without an index, a name that
+    several active runs share, and a run that has not started are refused.
 
     Returns once the master accepts the request. To wait for the task to exit, give the printed ID
     to `mesos-py logs -f`.

@@ -14,9 +14,7 @@ from frameworks.jobs.core.state.framework import Framework
 from frameworks.jobs.core.state.records import Attempt, Job
 from frameworks.jobs.core.state.state import State
 from mesos_py.base.human_units import listed
-from mesos_py.model.task_states import TASK_KILLED
 from mesos_py.security.caller import Caller
-from mesos_py.v1.types_pb2 import TaskStatus
 
 
 def effects(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
@@ -50,7 +48,5 @@ def _kill(s: State, caller: Caller, job: Job, attempt: Attempt) -> list[str]:
     what = f"index {attempt.index} of run {run.number} of {name}"
     if submission is not None:
         what = texts.part(submission, [attempt.index])
-    if spec.retry_policy.after(TaskStatus(state=TASK_KILLED), attempt.failures):
-        return [f"then {what} would run again"]
     ending = {submission: 1 << attempt.index} if submission else {}
-    return [f"then {what} would fail", *followers.describe(s, caller, ending)]
+    return [f"then {what} would fail, without a retry", *followers.describe(s, caller, ending)]

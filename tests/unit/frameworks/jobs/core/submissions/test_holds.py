@@ -35,7 +35,7 @@ def test_owner_cannot_lift_the_hold_even_after_holding_it_again(world, action, b
 @pytest.mark.parametrize(
     "sidestep",
     [
-        lambda world: world.post("work", "start"),
+        lambda world: (world.act(1, "cancel"), world.run_for(1), world.post("work", "start")),
         lambda world: world.apply(batch(command="run_s=6")),
         lambda world: world.apply(batch(schedule={"every": "1m"})),
         lambda world: (world.act(1, "cancel"), world.run_for(1), world.act(1, "requeue")),

@@ -3,9 +3,9 @@
 import pytest
 
 from mesos_py.errors import Conflict
+from mesos_py.security.authorization.grants import user_grants
 from tests.kit.job_world.submissions import SubmissionWorld
 from tests.kit.job_world.world import batch, service
-from tests.unit.frameworks.jobs.core.test_owners import with_tenants
 
 NIGHTLY = batch("nightly", schedule={"every": "1h"})
 
@@ -19,7 +19,7 @@ def preview(world, path, **body):
     return "\n".join(world.request("POST", path, body | {"dry_run": True})["effects"])
 
 
-def kill_effects(world, task, **query):
+def kill_effects(world, task, /, **query):
     reply = world.request("GET", "/jobs:effects", framework=task["framework_id"], **query)
     return "\n".join(reply["effects"])
 
@@ -58,8 +58,9 @@ def test_cancelling_one_index_spares_the_work_that_waits_for_another(world):
 
 
 def test_dry_run_only_counts_dependent_work_that_the_caller_may_not_view(world):
-    with_tenants(world).principal = "ann"
-    first = world.submit(body={"hold": True})
+    world.set_acls(admin=user_grants("admin", ["*"], ["ann", "root"]), ann=user_grants("ann", ["*"], ["ann"]))
+    world.principal = "ann"
+    first = world.submit(user="ann", body={"hold": True})
     world.principal = "admin"
     world.submit(name="secret", user="root", after=[first])
     world.principal = "ann"
@@ -88,7 +89,7 @@ def test_requeue_counts_the_successful_results_that_it_replaces(world):
 
 @pytest.mark.parametrize("action", ["requeue", "rerun"])
 def test_request_that_is_repeated_after_a_failover_has_no_second_effect(world, action):
-    path = f"/submissions/{world.submit('code=1')}:{action}"
+    path = f"/submissions/{world.submit('run_s=1 code=1')}:{action}"
     world.finish(1)
     first = world.request("POST", path, {"request_id": "lost"})
     world.run_for(30)
@@ -114,16 +115,16 @@ def test_teardown_names_the_schedules_that_stop(world):
     world.until(lambda: world.status("nightly")["state"] == "stopped")
 
 
-@pytest.mark.parametrize(("retries", "fate", "end"), [(0, "fail", "failed"), (1, "run again", "succeeded")])
-def test_kill_says_whether_the_index_fails_or_runs_again(world, retries, fate, end):
-    job = world.get(world.submit("run_s=60", retries=retries))["job"]
+def test_kill_says_that_the_index_fails_although_it_has_retries(world):
+    job = world.get(world.submit("run_s=60", retries=1))["job"]
     world.until(lambda: world.status(job)["running"])
     [task] = world.status(job)["tasks"]
 
-    assert kill_effects(world, task, task=task["task_id"]).endswith(f"would {fate}")
+    assert kill_effects(world, task, task=task["task_id"]).endswith("would fail, without a retry")
     victim = world.core.cluster.frameworks[task["framework_id"]].tasks[task["task_id"]]
-    world._operate(lambda now: world.core.kill_task(victim, None, now))
-    assert world.finish(1) == end
+    world.core.kill_task(victim, None, world.now())
+    world._deliver()
+    assert world.finish(1) == "failed"
 
 
 def test_scaling_down_names_the_instances_that_stop(world):
@@ -169,7 +170,7 @@ def test_starting_an_active_or_successful_submission_is_refused(world):
 
 
 def test_run_that_apply_adds_to_a_submissions_job_is_listed_as_that_jobs(world):
-    number = world.submit("code=1", body={"job_name": "work"})
+    number = world.submit("run_s=1 code=1", body={"job_name": "work"})
     world.finish(number)
     world.apply(batch(command="run_s=600"))
     world.until(lambda: world.status("work")["running"])

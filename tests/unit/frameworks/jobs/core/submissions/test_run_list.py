@@ -3,15 +3,16 @@
 import pytest
 
 from mesos_py.errors import NotFound
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.grants import user_grants
 from tests.kit.job_world.submissions import SubmissionWorld
 from tests.kit.job_world.world import batch, service
-from tests.unit.frameworks.jobs.core.test_owners import with_tenants
 
 
 @pytest.fixture(scope="module")
 def lab():
     world = SubmissionWorld(1)
-    world.finish(world.submit("code=1", name="broken"))
+    world.finish(world.submit("run_s=1 code=1", name="broken"))
     world.finish(world.submit("run_s=1 lr={lr}", name="grid", grid={"lr": ["0.1", "0.15", "1"]}))
     world.apply(batch("nightly", schedule={"cron": "@yearly"}))
     world.deploy(service())
@@ -77,9 +78,11 @@ def test_actions_follow_the_state_of_the_run_and_of_each_index():
 
 
 def test_tenant_sees_no_other_users_run_and_cannot_release_an_operators_hold():
-    world = with_tenants(SubmissionWorld(1))
+    world = SubmissionWorld(1)
+    admin = user_grants("admin", ["*"], ["ann", "root"]) | {Action.TEARDOWN_FRAMEWORKS: ["ann"]}
+    world.set_acls(admin=admin, ann=user_grants("ann", ["*"], ["ann"]))
     world.principal = "ann"
-    own = world.submit(name="own", body={"hold": True})
+    own = world.submit(name="own", user="ann", body={"hold": True})
     world.principal = "admin"
     other = world.submit(name="other", user="root")
     world.act(own, "hold")
