@@ -75,6 +75,7 @@ def dry_run(review: Mapping[str, Any]) -> None:
     table(review["targets"], columns, "no target would change")
     columns = [
         Column("TASK", lambda row: row["task_id"]),
+        Column("ROLE", lambda row: row["role"]),
         Column("FRAMEWORK", lambda row: row["framework_id"]),
         Column("AGENT", lambda row: row["hostname"]),
         Column("GRACE", lambda row: f"{row['grace_seconds']:g}s", right=True),

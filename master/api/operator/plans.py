@@ -15,6 +15,7 @@ from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
 from master.allocator.plan.report import Report
 from master.allocator.plan.tree import UNLIMITED, Node
+from master.allocator.quantities import Quantities
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
@@ -30,6 +31,7 @@ from mesos_py.allocation import AllocatorOptions
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.model.messages import HIDDEN
+from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 from mesos_py.telemetry import logs
@@ -76,7 +78,7 @@ class PlanCalls:
             plans.require_allocator(c)
         checked, review = await self._review(proposal)
         if proposal.dry_run and checked.plan and not any(p.is_error for p in checked.problems):
-            _add_dry_run(review, c, checked.plan, view, self._shell.now())
+            add_dry_run(review, c, checked.plan, view, self._shell.now())
         return op.Response(type=op.Response.CHECK_PLAN, check_plan=review)
 
     async def apply(self, call: op.Call, caller: Caller) -> op.Response:
@@ -151,7 +153,7 @@ class PlanCalls:
         return checked, review
 
 
-def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, now: Now) -> None:
+def add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, now: Now) -> None:
     """Add the targets and victims that a plan would have if it were applied now."""
     allocator, now_s = plans.require_allocator(c), now.monotonic_s
     old = allocator.snapshot(c.ledger, now_s) if allocator.state is not None else None
@@ -161,13 +163,11 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
         if book.owner and not (book.sizes or (old_book is not None and old_book.sizes)):
             continue
         for leaf in book.tree.leaves:
-            used, after = (
-                book.shown(book.held(leaf).values()),
-                book.shown(book.usable_target(leaf).values()),
-            )
+            show = _units_for(book, leaf)
+            used, after = show(book, book.held(leaf)), show(book, book.usable_target(leaf))
             before = used
             if old_book is not None and (old_leaf := old_book.tree.by_path.get(leaf.path)):
-                before = old_book.shown(old_book.usable_target(old_leaf).values())
+                before = show(old_book, old_book.usable_target(old_leaf))
             if before != after or used != after:
                 review.targets.add(
                     group=name, consumer=leaf.path, used=used, before=before, after=after
@@ -185,6 +185,28 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
                 grace_seconds=each.grace_s,
                 reason=each.reason,
             )
+
+
+def _units_for(book: Book, leaf: Node) -> Callable[[Book, Quantities], dict[str, float]]:
+    """Choose the units of a consumer's row in a dry run, so that any loss is visible.
+
+    A number of slots reflects only the resource of which the consumer has the most. It stays the
+    same if, for example, a consumer with many CPUs loses a GPU.
+    """
+    held, target = book.held(leaf), book.usable_target(leaf)
+    is_loss = any(target[name] < milli for name, milli in held.items())
+    if is_loss and book.in_slots:
+        if _in_plan_units(book, target)["slots"] >= _in_plan_units(book, held)["slots"]:
+            return _in_resources
+    return _in_plan_units
+
+
+def _in_plan_units(book: Book, amounts: Quantities) -> dict[str, float]:
+    return book.shown(amounts.values())
+
+
+def _in_resources(_: Book, amounts: Quantities) -> dict[str, float]:
+    return {name: milli / MILLI for name, milli in amounts.items()}
 
 
 def status(c: Cluster, view: Visibility, now: Now) -> pl.Status:
