@@ -129,6 +129,7 @@ class Console:
         routes.add("/ui", self._file, access=access.PUBLIC)
         routes.add("/ui/api", self._api, access=access.OPERATOR)
         routes.add("/ui/download", self._download, exact=True, access=access.PUBLIC)
+        routes.add("/ui/leading", self._leading, exact=True, access=access.PUBLIC)
 
     async def run(self) -> None:
         """Sample the cluster for the charts while this master leads, until cancelled."""
@@ -196,6 +197,13 @@ class Console:
         if not name and leader is not None and self._leader_state.operator is None:
             raise redirect(self._for_browser(request, leader), "/ui/")
         return assets.serve(request, name or "index.html")
+
+    async def _leading(self, request: web.Request) -> web.StreamResponse:
+        """Tell the page of another master, which has stopped, whether it can move here."""
+        if request.method != "GET":
+            raise not_allowed(request.method, "GET")
+        self._require_term(request)
+        return web.Response(status=204, headers={"Access-Control-Allow-Origin": "*"})
 
     async def _download(self, request: web.Request) -> web.StreamResponse:
         if request.method != "GET":

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import copy
 import os
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.config import textfiles
-from mesos_py.errors import HostNotReady, InvalidValue
+from mesos_py.errors import HostNotReady, InvalidValue, Refused, Unavailable
 from mesos_py.security import identity_files
 from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
 from mesos_py.security.logins import lookup
@@ -194,6 +195,17 @@ class Identity:
         if self._reloads:
             self._tls.refresh()
         return self._tls.value
+
+    def why_expired(self) -> str | None:
+        """Explain that the certificate has expired and was not renewed, or return None."""
+        if self._login is not None:
+            try:
+                self._login.keep_current()
+            except (Refused, Unavailable) as error:
+                return f"your login has expired: {error.message}"
+        if (tls := self.tls()) is not None and tls.expires_s <= time.time():
+            return "your certificate has expired; ask the operator for a new one"
+        return None
 
     def ssl_context(self) -> ssl.SSLContext | None:
         """Return the context for a new HTTPS connection, or None without TLS."""

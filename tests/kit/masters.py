@@ -129,4 +129,16 @@ class Masters(Cluster):
         return epochs[0]
 
 
-__all__ = ["PLENTY", "Masters", "OperatorClient"]
+class MastersWithPortFiles(Masters):
+    """Masters whose HTTP ports a test can look up."""
+
+    def _master(self, name: str) -> Daemon:
+        made = super()._master(name)
+        made.flags["http_port_file"] = str(self.directory / f"{name}.http")
+        return made
+
+    def http_port(self, master: Daemon) -> int:
+        return int((self.directory / f"{master.name}.http").read_text())
+
+
+__all__ = ["PLENTY", "Masters", "MastersWithPortFiles", "OperatorClient"]

@@ -18,7 +18,7 @@ from aiohttp import web
 
 from mesos_py.base.address import Address
 from mesos_py.cli.access.local_ports import LOOPBACK
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import MesosPyError, Unauthenticated
 from mesos_py.security.own_account import is_own
 from mesos_py.streams.relay import Detour, Relay
 from mesos_py.streams.routes import http_client
@@ -26,7 +26,7 @@ from mesos_py.v1.operator_pb2 import Call
 from mesos_py.v1.transfer_pb2 import RelayRequest
 
 _REQUEST_HEADERS: Final = ("Accept", "Content-Type", "If-None-Match", "X-Requested-With")
-_DROPPED_HEADERS: Final = {"connection", "transfer-encoding", "www-authenticate"}
+_DROPPED_HEADERS: Final = {"connection", "transfer-encoding"}
 _MAX_BODY_BYTES: Final = 32 * 1024 * 1024
 
 
@@ -83,7 +83,7 @@ class ConsoleProxy:
         except (MesosPyError, aiohttp.ClientError, OSError) as error:
             self._leader = None
             if not response.prepared:
-                raise web.HTTPServiceUnavailable(text=str(error)) from None
+                raise self._refusal_for(error) from None
             if request.transport is not None:
                 # The browser must not take a broken download for a complete one.
                 request.transport.abort()
@@ -91,6 +91,14 @@ class ConsoleProxy:
             self._leader = None  # The page gave up waiting, so the leader's host may be down.
             raise
         return response
+
+    def _refusal_for(self, error: Exception) -> web.HTTPError:
+        # An expired certificate fails the TLS handshake, which looks like an outage.
+        if (why := self._relay.master.identity.why_expired()) is not None:
+            return web.HTTPUnauthorized(text=why)
+        if isinstance(error, Unauthenticated):
+            return web.HTTPUnauthorized(text=error.message)
+        return web.HTTPServiceUnavailable(text=str(error))
 
     async def _pass_on(self, request: web.Request, response: web.StreamResponse) -> None:
         async with self._http.request(
@@ -108,6 +116,8 @@ class ConsoleProxy:
             if reply.status == 307 or "X-Mesos-Leader" in reply.headers:
                 reply.close()
                 raise MesosPyError("the leader is changing; try again")
+            if reply.status == 401:
+                raise Unauthenticated((await reply.text()).strip())
             response.set_status(reply.status)
             kept = {k: v for k, v in reply.headers.items() if k.lower() not in _DROPPED_HEADERS}
             response.headers.update({**kept, "Referrer-Policy": "no-referrer"})

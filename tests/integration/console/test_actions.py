@@ -9,7 +9,7 @@ from mesos_py.model.task_states import TASK_KILLED
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
 from tests.kit.master.plans import plan_text
-from tests.kit.masters import Masters
+from tests.kit.masters import MastersWithPortFiles
 from tests.kit.security import SecureCluster, request
 
 pytestmark = pytest.mark.needs("chromium")
@@ -17,13 +17,6 @@ pytestmark = pytest.mark.needs("chromium")
 
 def http_port(path):
     return int(path.read_text())
-
-
-class MastersWithPortFiles(Masters):
-    def _master(self, name):
-        made = super()._master(name)
-        made.flags["http_port_file"] = str(self.directory / f"{name}.http")
-        return made
 
 
 def test_console_actions_take_effect_only_after_confirmation(connect, tmp_path):

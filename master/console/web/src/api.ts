@@ -9,6 +9,9 @@ const TIMEOUT_MS = 15000;
 const POST_TIMEOUT_MS = 60000;
 const LOGIN_KEY = "mesos-py-login";
 
+/** Whether `mesos-py console` serves this page. It holds the login and follows the leader. */
+export const isThroughCommand = /^\/[0-9a-f]{32}\/ui\/$/.test(location.pathname);
+
 export class ApiError extends Error {
   constructor(
     /** The HTTP status, or 0 if the master did not answer. */
@@ -67,7 +70,10 @@ async function request<T>(
     if (response.ok && isOwn) return await response.json();
     text = (await response.text()).trim();
   } catch {
-    throw new ApiError(0, `The master is not responding.${outcome}`);
+    // The command answers by itself if the master is down, so only a timeout is the master's.
+    const isCommand = isThroughCommand && !init.signal.aborted;
+    const who = isCommand ? "The command mesos-py console" : "The master";
+    throw new ApiError(0, `${who} is not responding.${outcome}`);
   }
   const { status } = response;
   const isPlain = response.headers.get("Content-Type")?.startsWith("text/plain");

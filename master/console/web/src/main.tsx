@@ -177,7 +177,7 @@ function App() {
     scrollTo(0, 0);
     main.current?.focus({ preventScroll: true });
   }, [key]);
-  if (error?.status === 401 && !error.isForeign) return <Login />;
+  if (error?.status === 401 && !error.isForeign) return <Login reason={error.message} />;
   const reason = error?.leader === "" ? "No leader is elected." : error?.message;
   return (
     <div class="layout">

@@ -124,6 +124,7 @@ export interface Review {
   victims: {
     framework_id: string;
     task_id: string;
+    role: string;
     hostname: string;
     grace_seconds: number;
     reason: string;

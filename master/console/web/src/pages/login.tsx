@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { asError, get, reload, setLogin } from "../api";
+import { asError, get, hasLogin, isThroughCommand, reload, setLogin } from "../api";
 import { Notice } from "../components/basics";
 import { Field } from "../components/dialog";
 
@@ -8,8 +8,28 @@ function authorization(principal: string, secret: string): string {
   return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${principal}:${secret}`)))}`;
 }
 
-export function Login() {
-  const [error, setError] = useState("");
+/** The page for a request that the master refused with `reason`, for lack of a valid login. */
+export const Login = ({ reason }: { reason: string }) =>
+  isThroughCommand ? <LostLogin reason={reason} /> : <SignIn reason={reason} />;
+
+// `mesos-py console` sends its own login, so a token that is typed here would be ignored.
+const LostLogin = ({ reason }: { reason: string }) => (
+  <main class="login">
+    <div class="card">
+      <h1>You are not logged in</h1>
+      <Notice tone="bad">{reason.charAt(0).toUpperCase() + reason.slice(1)}</Notice>
+      <p>
+        This page uses the login of <code>mesos-py console</code>, and continues as soon as that
+        login works again.
+      </p>
+    </div>
+  </main>
+);
+
+function SignIn({ reason }: { reason: string }) {
+  const [error, setError] = useState(
+    hasLogin() ? `Your login is no longer accepted. ${reason}` : "",
+  );
   async function submit(fields: FormData) {
     setLogin(authorization(String(fields.get("principal")).trim(), String(fields.get("secret"))));
     try {

@@ -1,106 +1,16 @@
-// The plan editor. The TOML text is the draft; the master applies grid edits to it and checks it.
-import { useEffect, useRef, useState } from "preact/hooks";
-import { asError, call, post, type ApiError } from "../api";
+// The plan editor, which shows a draft as a grid or as TOML.
+import { useRef, useState } from "preact/hooks";
 import { Card, Choice, Empty, Failure, Notice, Search } from "../components/basics";
 import { Action, Field } from "../components/dialog";
 import { Table } from "../components/table";
 import { plural } from "../format";
 import { route } from "../router";
 import { useSession } from "../session";
-import type { Review, Versions } from "../types";
+import { useDraft } from "./draft";
 import { Grid, type Edit, type GridData } from "./grid";
 import { ApplyDialog, Changes, isError, Problems } from "./review";
 
-interface Draft {
-  text: string;
-  /** The version that the draft started from. */
-  base: number;
-}
-
-interface Checked {
-  text: string;
-  grid: GridData | null;
-  review: Review;
-}
-
-const DRAFT_KEY = "mesos-py-plan-draft";
 const CHECK_DELAY_MS = 400;
-
-const template = () => `schema = 1
-consumer = [
-  { path = "*", borrow = true },
-]
-
-[plan]
-name = "main"
-timezone = "${Intl.DateTimeFormat().resolvedOptions().timeZone}"
-`;
-
-/** Keep a draft across page changes and reloads, and check it after each change. */
-function useDraft(liveVersion: number) {
-  const draft = useRef<Draft | null>(null);
-  const queue = useRef(Promise.resolve());
-  const [checked, setChecked] = useState<Checked | null>(null);
-  const [error, setError] = useState<ApiError | null>(null);
-  const [pending, setPending] = useState(0);
-  const [, setText] = useState("");
-
-  function store(text: string) {
-    draft.current = { base: draft.current!.base, text };
-    sessionStorage.setItem(DRAFT_KEY, JSON.stringify(draft.current));
-    setText(text);
-  }
-
-  /** Run steps one after another, so that each edit applies to the result of the previous one. */
-  function enqueue(step: () => Promise<void>) {
-    setPending((count) => count + 1);
-    queue.current = queue.current
-      .then(step)
-      .then(
-        () => setError(null),
-        (thrown) => setError(asError(thrown)),
-      )
-      .finally(() => setPending((count) => count - 1));
-  }
-
-  async function send(edits: Edit[]) {
-    const { text } = draft.current!;
-    const result = await post<Checked>("edit-plan", { text, edits });
-    if (draft.current!.text !== text) return;
-    if (edits.length) store(result.text);
-    setChecked(result);
-  }
-
-  async function load() {
-    const saved = sessionStorage.getItem(DRAFT_KEY);
-    if (saved) draft.current = JSON.parse(saved);
-    else {
-      const { revision } = await call<Versions>("GET_PLAN", {});
-      draft.current = { text: revision?.text ?? template(), base: revision?.version ?? 0 };
-    }
-    await send([]);
-  }
-
-  useEffect(() => enqueue(load), [liveVersion]);
-  return {
-    draft: draft.current,
-    checked,
-    error,
-    isChecking: pending > 0 || checked?.text !== draft.current?.text,
-    isEdited: sessionStorage.getItem(DRAFT_KEY) !== null,
-    type: store,
-    edit: (...edits: Edit[]) => enqueue(() => send(edits)),
-    rebase() {
-      draft.current!.base = liveVersion;
-      store(draft.current!.text);
-      enqueue(load);
-    },
-    discard() {
-      sessionStorage.removeItem(DRAFT_KEY);
-      enqueue(load);
-    },
-  };
-}
 
 function GridTools({ grid, edit }: { grid: GridData; edit: (edit: Edit) => void }) {
   const add = (action: string) => async (fields: Record<string, string>) => {
@@ -145,25 +55,38 @@ function GridTools({ grid, edit }: { grid: GridData; edit: (edit: Edit) => void 
 }
 
 export function Editor({ liveVersion }: { liveVersion: number }) {
-  const { draft, checked, error, isChecking, isEdited, type, edit, rebase, discard } =
-    useDraft(liveVersion);
+  const {
+    draft,
+    checked,
+    checkError,
+    editError,
+    isChecking,
+    isEdited,
+    type,
+    check,
+    edit,
+    rebase,
+    discard,
+  } = useDraft(liveVersion);
   const { may } = useSession();
   const [applying, setApplying] = useState(false);
   const timer = useRef(0);
   const asText = route.use().params.view === "toml";
-  if (!draft || !checked) return error ? <Failure error={error} /> : <Empty title="Loading…" />;
+  if (!draft || !checked)
+    return checkError ? <Failure error={checkError} /> : <Empty title="Loading…" />;
   const { grid, review } = checked;
   const errors = review.problems.filter(isError);
   const isStale = draft.base < liveVersion;
   function onInput(text: string) {
     type(text);
     clearTimeout(timer.current);
-    timer.current = window.setTimeout(() => edit(), CHECK_DELAY_MS);
+    timer.current = window.setTimeout(check, CHECK_DELAY_MS);
   }
+  const verdict = errors.length ? plural(errors.length, "error") : "Valid";
   const tools = (
     <div class="actions">
       <span class="quiet" role="status">
-        {isChecking ? "Checking…" : errors.length ? plural(errors.length, "error") : "Valid"}
+        {checkError ? "Not checked" : isChecking ? "Checking…" : verdict}
       </span>
       <Choice
         name="view"
@@ -198,7 +121,8 @@ export function Editor({ liveVersion }: { liveVersion: number }) {
   );
   return (
     <>
-      {error && <Notice tone="bad">{error.message}</Notice>}
+      {editError && <Notice tone="bad">The edit was not made. {editError.message}</Notice>}
+      {checkError && <Notice>The draft could not be checked. {checkError.message}</Notice>}
       {isStale && (
         <Notice>
           Version {liveVersion} was applied after this draft began. The list of changes compares the

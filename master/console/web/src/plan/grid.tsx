@@ -1,5 +1,5 @@
 // Consumers by intervals, with the values as the file has them.
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { Empty } from "../components/basics";
 import { Pager } from "../components/table";
 import { amounts } from "../format";
@@ -46,20 +46,23 @@ interface CellProps {
   /** What applies if the cell is empty. */
   inherited: string;
   problem?: Problem;
-  onChange: (value: string) => void;
+  /** Resolves when the edit is in the draft, or has failed. */
+  onChange: (value: string) => Promise<void>;
 }
 
 function Cell({ label, setting, value, inherited, problem, onChange }: CellProps) {
-  const [text, setText] = useState(value);
-  useEffect(() => setText(value), [value]);
+  // The cell differs from the draft only while the user types, and until the master has answered.
+  const [typed, setTyped] = useState<string | null>(null);
+  const text = typed ?? value;
   const common = {
     "aria-label": label,
     "aria-invalid": problem && isError(problem),
     title: problem?.message,
   };
-  const commit = (typed: string) => {
-    setText(typed);
-    if (typed.trim() !== value) onChange(typed);
+  const release = (given: string) => setTyped((latest) => (latest === given ? null : latest));
+  const commit = (given: string) => {
+    setTyped(given);
+    void onChange(given).then(() => release(given));
   };
   if (SWITCHES.includes(setting)) {
     return (
@@ -80,7 +83,8 @@ function Cell({ label, setting, value, inherited, problem, onChange }: CellProps
       {...common}
       value={text}
       placeholder={inherited}
-      onInput={(event) => setText(event.currentTarget.value)}
+      onInput={(event) => setTyped(event.currentTarget.value)}
+      onBlur={() => release(value)}
       onChange={(event) => commit(event.currentTarget.value)}
     />
   );
@@ -100,7 +104,7 @@ export function Grid({
   data: GridData;
   problems: Problem[];
   balances: Balance[];
-  onEdit: (edit: Edit) => void;
+  onEdit: (edit: Edit) => Promise<void>;
 }) {
   const { params } = route.use();
   const group = params.group ?? "";

@@ -1,10 +1,11 @@
 import { useEffect, useState } from "preact/hooks";
-import { asError, call, failed, offline, reloads, type Live } from "../api";
+import { asError, failed, offline, reloads, type Live } from "../api";
 import { Badge, Card, Empty, Loaded, Time } from "../components/basics";
 import { announce, Dialog } from "../components/dialog";
 import { Table } from "../components/table";
 import { useSession } from "../session";
 import type { Revision, Versions } from "../types";
+import { getPlan } from "./calls";
 import { ApplyDialog } from "./review";
 
 export function History({ liveVersion }: { liveVersion: number }) {
@@ -12,13 +13,13 @@ export function History({ liveVersion }: { liveVersion: number }) {
   const [live, setLive] = useState<Live<Versions>>({});
   const [opened, setOpened] = useState<{ revision: Revision; rollBack: boolean } | null>(null);
   useEffect(() => {
-    call<Versions>("GET_PLAN", {}).then(
+    getPlan().then(
       (data) => setLive({ data }),
       (thrown) => setLive((old) => failed(old, thrown)),
     );
   }, [liveVersion, reloads.use(), offline.use()]);
   function open(version: number, rollBack: boolean) {
-    call<Versions>("GET_PLAN", { version }).then(
+    getPlan(version).then(
       ({ revision }) => setOpened({ revision: revision!, rollBack }),
       (thrown) => announce(asError(thrown).message),
     );

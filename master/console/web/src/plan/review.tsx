@@ -1,11 +1,20 @@
 // The result of checking a plan, and the dialog that shows a dry run before applying it.
 import { useEffect, useState } from "preact/hooks";
-import { asError, call } from "../api";
+import { asError } from "../api";
 import { Notice } from "../components/basics";
-import { Confirm, Field } from "../components/dialog";
+import { announce, Confirm, Field } from "../components/dialog";
 import { Pager, Table, type Column } from "../components/table";
 import { amounts, duration, plural } from "../format";
 import type { Problem, Review } from "../types";
+import {
+  appliedText,
+  appliedVersion,
+  apply,
+  dryRun,
+  forgetUnanswered,
+  keepChecking,
+  type Proposal,
+} from "./calls";
 
 const PAGE_SIZE = 20;
 
@@ -60,8 +69,8 @@ const DryRun = ({ review }: { review: Review }) => (
       <LongTable
         rows={review.targets}
         columns={[
-          { title: "Consumer", cell: (row) => row.consumer },
           { title: "Group", cell: (row) => row.group },
+          { title: "Consumer", cell: (row) => row.consumer },
           { title: "Used", class: "number", cell: (row) => amounts(row.used) },
           { title: "Target now", class: "number", cell: (row) => amounts(row.before) },
           { title: "New target", class: "number", cell: (row) => amounts(row.after) },
@@ -76,6 +85,8 @@ const DryRun = ({ review }: { review: Review }) => (
         rows={review.victims}
         columns={[
           { title: "Task", cell: (row) => row.task_id },
+          { title: "Role", cell: (row) => row.role },
+          { title: "Framework", cell: (row) => row.framework_id },
           { title: "Agent", class: "nowrap", cell: (row) => row.hostname },
           { title: "Grace", class: "number", cell: (row) => duration(row.grace_seconds) },
           { title: "Reason", cell: (row) => row.reason },
@@ -85,11 +96,8 @@ const DryRun = ({ review }: { review: Review }) => (
   </>
 );
 
-interface ApplyProps {
+interface ApplyProps extends Proposal {
   title: string;
-  text: string;
-  /** The version that this text replaces. */
-  base: number;
   liveVersion: number;
   message?: string;
   onApplied?: () => void;
@@ -97,23 +105,31 @@ interface ApplyProps {
 }
 
 export function ApplyDialog(props: ApplyProps) {
-  const [review, setReview] = useState<Review | undefined>(undefined);
-  const [error, setError] = useState("");
+  const [{ review, error }, setResult] = useState<{ review?: Review; error?: string }>({});
   const [dropped, setDropped] = useState<string[]>([]);
-  // The dry run is of this text and version, so later polls must not replace them.
-  const [{ text, base }] = useState(props);
-  const isStale = props.liveVersion > base;
-  const proposal = { text, if_version: base, drop_roles: dropped };
-  useEffect(() => {
-    call<Review>("CHECK_PLAN", { ...proposal, dry_run: true }).then(setReview, (thrown) =>
-      setError(asError(thrown).message),
-    );
-  }, [dropped]);
-  async function apply({ message }: Record<string, string>) {
-    const { version } = await call<Review>("APPLY_PLAN", { ...proposal, message });
+  // The user decides on this text and version, so later polls must not replace them.
+  const [proposal] = useState<Proposal>({ text: props.text, base: props.base });
+  const liveVersion = Math.max(props.liveVersion, review?.version ?? 0);
+  const isStale = liveVersion > proposal.base;
+  function finish(version: number): string {
+    forgetUnanswered();
     props.onApplied?.();
-    return `The plan was applied as version ${version}.`;
+    props.onClose();
+    return appliedText(version);
   }
+  async function check(isCurrent: () => boolean): Promise<boolean> {
+    try {
+      const review = await dryRun(proposal.text, dropped);
+      const version = await appliedVersion(proposal);
+      if (isCurrent() && version) announce(finish(version));
+      else if (isCurrent()) setResult({ review });
+      return true;
+    } catch (thrown) {
+      if (isCurrent()) setResult({ error: asError(thrown).message });
+      return false;
+    }
+  }
+  useEffect(() => keepChecking(check), [dropped]);
   const isValid = review !== undefined && !review.problems.some(isError);
   const leaving =
     review?.problems.filter((each) => each.code === "E16").map((each) => each.consumer) ?? [];
@@ -124,22 +140,23 @@ export function ApplyDialog(props: ApplyProps) {
       verb="Apply plan"
       danger={!!review?.victims.length}
       blocked={!isValid || isStale}
-      run={apply}
+      run={async ({ message }) => finish(await apply(proposal, { message, drop_roles: dropped }))}
       onClose={props.onClose}
     >
       {error && <Notice tone="bad">{error}</Notice>}
       {!review && !error && <p class="quiet">Running the dry run…</p>}
       {review && <Problems problems={review.problems} />}
       {leaving.length > 0 && (
-        <button type="button" onClick={() => setDropped(leaving)}>
+        <button type="button" onClick={() => setDropped([...dropped, ...leaving])}>
           Let these roles leave the plan
         </button>
       )}
       {review && isValid && <DryRun review={review} />}
       <Field label="Message for the history" name="message" initial={props.message} />
-      {isStale && (
+      {isStale && review && (
         <Notice>
-          Version {props.liveVersion} was applied after this dry run. Cancel and review it first.
+          Version {liveVersion} was applied after this dialog was opened. Cancel and review it
+          first.
         </Notice>
       )}
     </Confirm>
