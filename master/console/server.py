@@ -203,7 +203,7 @@ class Console:
         if request.method != "GET":
             raise not_allowed(request.method, "GET")
         self._require_term(request)
-        return web.Response(status=204, headers={"Access-Control-Allow-Origin": "*"})
+        return web.Response(headers={"Access-Control-Allow-Origin": "*"})
 
     async def _download(self, request: web.Request) -> web.StreamResponse:
         if request.method != "GET":

@@ -173,6 +173,7 @@ def routes(agent_id, framework_id):
         ],
         # It takes a ticket instead of a login, and has its own test.
         "/ui/download": [],
+        "/ui/leading": get(PUBLIC),
         "/jobs/v1": get(OPEN, "/jobs"),
         "/v2": get(OPEN, "/apps"),
         "/marathon/v2": get(OPEN, "/info"),

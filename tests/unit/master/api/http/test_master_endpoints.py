@@ -167,6 +167,7 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
         "/teardown": Endpoint(posted, form(frameworkId=lambda: rng.choice(ids)), FORM),
         "/ui": Endpoint(),
         "/ui/download": Endpoint(),
+        "/ui/leading": Endpoint(),
         "/ui/api": Endpoint(("GET", "POST"), call),
         "/unreserve": about(RESERVED, "resources"),
         "/v2/apps": Endpoint(("GET", "POST"), lambda _: b'{"id": "app", "cmd": "true"}'),
