@@ -194,11 +194,10 @@ def _units_for(book: Book, leaf: Node) -> Callable[[Book, Quantities], dict[str,
     same if, for example, a consumer with many CPUs loses a GPU.
     """
     held, target = book.held(leaf), book.usable_target(leaf)
-    is_loss = any(target[name] < milli for name, milli in held.items())
-    if is_loss and book.in_slots:
-        if _in_plan_units(book, target)["slots"] >= _in_plan_units(book, held)["slots"]:
-            return _in_resources
-    return _in_plan_units
+    if not book.in_slots or all(target[name] >= milli for name, milli in held.items()):
+        return _in_plan_units
+    loses_slots = _in_plan_units(book, target)["slots"] < _in_plan_units(book, held)["slots"]
+    return _in_plan_units if loses_slots else _in_resources
 
 
 def _in_plan_units(book: Book, amounts: Quantities) -> dict[str, float]:
