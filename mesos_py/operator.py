@@ -199,14 +199,16 @@ class OperatorClient(leader_client.LeaderClient):
         *,
         since: float = 0.0,
         until: float | None = None,
+        period_starts: Iterable[float] = (),
         wait_s: float = 0.0,
     ) -> history_pb2.Usage:
         """Return the resource hours allocated to each "role" or "user" between two Unix times.
 
         The result's `coverage` field lists any gaps in the history. Raises Conflict if the master
         has no usable history. `wait_s` extends the timeout, for a report over a long period.
+        `period_starts`, which begin with `since`, split the window into the result's `periods`.
         """
-        query = history_pb2.UsageQuery(by=by, since=since, until=until)
+        query = history_pb2.UsageQuery(by=by, since=since, until=until, period_starts=period_starts)
         call = pb.Call(type=pb.Call.GET_USAGE_REPORT, get_usage_report=query)
         if not wait_s:
             return self.execute(call).get_usage_report
@@ -409,6 +411,20 @@ class OperatorClient(leader_client.LeaderClient):
         call.update_roles.changes.add(role=role, policy=policy, fields=fields)
         call.update_roles.force = force
         self.execute(call)
+
+    def check_role(
+        self,
+        role: str,
+        policy: types_pb2.RolePolicy,
+        fields: Iterable[str] = (),
+        *,
+        force: bool = False,
+    ) -> list[str]:
+        """Return sentences that say what `update_role` would do, or raise as it would."""
+        call = pb.Call(type=pb.Call.CHECK_ROLES)
+        call.check_roles.changes.add(role=role, policy=policy, fields=fields)
+        call.check_roles.force = force
+        return list(self.execute(call).check_roles.findings)
 
     # --- Resource plans --------------------------------------------------------------------------
 

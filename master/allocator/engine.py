@@ -15,7 +15,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import ClassVar, Final
+from typing import NamedTuple, ClassVar, Final
 
 from master.allocator.claims import Gate
 from master.allocator.cycle import Cycle, Outcome
@@ -37,6 +37,8 @@ from master.allocator.scheduler.policy import (
     least_shares,
 )
 from master.allocator.scheduler.queue import queue_of
+from master.allocator.scheduler.reasons import summarize
+from master.allocator.scheduler.results import notices_of
 from master.allocator.scheduler.scheduler import Scheduler
 from master.allocator.scheduler.shares import Key
 from master.allocator.scheduler.waits import Wait
@@ -73,7 +75,7 @@ from mesos_py.allocation import (
 )
 from mesos_py.model.findings import Decision
 from mesos_py.model.messages import Message
-from mesos_py.policy import RolePolicy
+from mesos_py.policy import DEFAULT_POLICY, RolePolicy
 
 # Agent ID -> contenders to consider on that agent (None means all).
 type Candidates = dict[str, Collection[Contender] | None]
@@ -89,6 +91,18 @@ MAX_EXPLAINED_NEEDS: Final = 5
 # and agents that it names, so every event that can remove one of them discards the cached pass.
 MANY_WAITS: Final = 20
 REUSE_PER_WAIT_S: Final = 0.01
+
+
+class Forecast(NamedTuple):
+    """What a scheduling pass would do.
+
+    Attributes:
+        victims: The reason for each preemption, by framework ID and task ID.
+        waits: For each queue entry, how many tasks would be placed, and why the others wait.
+    """
+
+    victims: Mapping[tuple[str, str], str]
+    waits: Mapping[Wait, tuple[int, str]]
 
 
 class Engine(Allocator):
@@ -499,6 +513,32 @@ class Engine(Allocator):
         rules.now_s = now_s
         policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
         return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
+
+    def forecast(
+        self, policies: Mapping[str, RolePolicy], view: ClusterView, now_s: float
+    ) -> Forecast:
+        """Predict the next scheduling pass as if some roles had other `policies`.
+
+        The policies are changed and changed back, with no allocation cycle in between. All that
+        remains of this is that the next cycle examines more agents.
+        """
+        known = self.roster.roles
+        old = {role: known[role].policy if role in known else DEFAULT_POLICY for role in policies}
+        waits = [wait for wait in self._waits_now(view, now_s) if not wait.is_guess]
+        if not self.scheduler.waits:
+            return Forecast({}, {})
+        try:
+            for role, policy in policies.items():
+                self.tell(PolicyChanged(role, policy))
+            done = self.dry_pass(view, now_s)
+            placed = {wait: wait.count - verdict.left for wait, verdict in done.verdicts.items()}
+            return Forecast(
+                {(n.task.framework_id, n.task.task_id): n.reason for n in notices_of(done)},
+                {wait: (placed.get(wait, 0), summarize(done, wait)) for wait in waits},
+            )
+        finally:
+            for role, policy in old.items():
+                self.tell(PolicyChanged(role, policy))
 
     def _dry_run_rules(self, view: ClusterView) -> Headroom:
         self._reload_policies()

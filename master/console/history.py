@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from typing import Final
 
 from master.console.cache import Pacer
@@ -13,9 +13,10 @@ from mesos_py.resources.vector import MILLI
 SAMPLE_S: Final = 5.0
 # Range name -> (samples per point, points).
 RANGES: Final = {"15m": (1, 180), "1h": (3, 240), "24h": (48, 360)}
+_CHARTED: Final = ("cpus", "mem", "gpus")
 SERIES: Final = (
     *("time", "tasks"),
-    *(f"{name}_{kind}" for name in ("cpus", "mem") for kind in ("total", "allocated", "used")),
+    *(f"{name}_{kind}" for name in _CHARTED for kind in ("total", "allocated", "used")),
 )
 _CHUNK: Final = 500
 
@@ -56,24 +57,27 @@ async def measure(c: Cluster, wall_s: float, pacer: Pacer) -> Json:
     for offer in offers:
         allocated.subtract(offer.resources.plain.scalars)
         await pacer.step()
-    used_cpus = used_mem = 0.0
+    used: defaultdict[str, float] = defaultdict(float)
     reporting = inactive = 0
     for start in range(0, len(agents), _CHUNK):
         for agent in agents[start : start + _CHUNK]:
             inactive += agent.link is None or agent.deactivated or bool(agent.problems)
             if agent.usage is not None and agent.link is not None:
                 reporting += 1
-                used_cpus += agent.usage[0]
-                used_mem += agent.usage[1]
+                used["cpus"] += agent.usage[0]
+                used["mem"] += agent.usage[1]
+            for device in agent.devices if agent.link is not None else ():
+                if device.utilization is not None:
+                    used["gpus"] += device.utilization / 100
         await pacer.step()
-    for name, used in (("cpus", used_cpus), ("mem", used_mem)):
+    for name in _CHARTED:
         sample[f"{name}_total"] = total.get(name, 0) / MILLI
         sample[f"{name}_allocated"] = allocated[name] / MILLI
-        sample[f"{name}_used"] = round(used, 3) if reporting else None
+        sample[f"{name}_used"] = round(used[name], 3) if name in used else None
     sample["others"] = {
         name: {"total": milli / MILLI, "allocated": allocated[name] / MILLI}
         for name, milli in sorted(total.items())
-        if name not in ("cpus", "mem")
+        if name not in _CHARTED
     }
     return sample | {"agents": len(agents), "inactive": inactive, "reporting": reporting}
 

@@ -36,6 +36,7 @@ from master.console.pages import (
     submissions,
     task_details,
     tasks,
+    usage,
 )
 from master.console.paging import Json, Query
 from master.core.roles import plans
@@ -79,6 +80,7 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "task-details": task_details.details,
     "files": sandbox.files,
     "file": sandbox.file,
+    "usage": usage.usage,
     "roles": roles.roles,
     "plan": roles.plan,
     "reservations": reservations.reservations,

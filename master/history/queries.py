@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 from master.history.rows import (
@@ -45,7 +47,7 @@ _FILTERS: Final = {
 }
 _COLUMNS: Final = ", ".join([*Stored._fields[:-1], *Profile._fields])
 _USAGE_FIELDS: Final = (
-    *("name", "tasks", "cpu_hours", "mem_gb_hours", "gpu_hours"),
+    *("tasks", "cpu_hours", "mem_gb_hours", "gpu_hours"),
     *("preempted_tasks", "lost_cpu_hours", "lost_mem_gb_hours", "lost_gpu_hours"),
     *("paused_hours", "paused_cpu_hours", "measured_gpu_hours", "busy_gpu_hours"),
     "outside_gpu_hours",
@@ -150,27 +152,56 @@ def usage(
         CASE WHEN instr(details, x'{_PAUSE_TAG}') THEN paused_part(details, ended - launched)
             ELSE 0 END AS paused,
         CASE WHEN gpus THEN gpu_use(details, (ended - launched) * gpus / {MILLI}) END AS used,
-        max(0, min(ended, :until) - max(launched, :since)) / 3600.0 / {MILLI} AS hours"""
+        max(launched, :since) AS began, ended"""
     where = f"""ended > :since AND launched <= :until AND kind != {REJECTED}
         AND {_visible(db, caller, users)}"""
+    starts = [each for each in query.period_starts if each < query.until] or [query.since]
+    periods = list(pairwise([*starts, query.until]))
+    db.execute("CREATE TEMP TABLE periods (start REAL PRIMARY KEY, stop REAL) WITHOUT ROWID")
+    insert(db, "INSERT INTO periods VALUES {}", periods)
+    # Each task is parsed once, and then joined with the periods that it overlaps.
+    first_start = "SELECT max(start) FROM periods WHERE start <= began"
+    overlaps = f"start >= ({first_start}) AND start < ended" if len(periods) > 1 else "1"
+    hours = f"(max(0, min(ended, stop) - max(began, start)) / {3600.0 * MILLI})"
     sums = db.execute(
-        f"""SELECT owner, sum(kind = {TASK}), total((1 - paused) * cpus * hours),
-            total(mem * hours) / 1024, total(gpus * hours),
-            sum(lost), total(lost * (1 - paused) * cpus * hours),
-            total(lost * mem * hours) / 1024, total(lost * gpus * hours),
-            total(paused * hours) * {MILLI}, total(paused * cpus * hours),
-            sum(hours * gpus * (used >> 32)) / {_WHOLE},
-            sum(hours * gpus * (used & 0xFFFFFFFF)) / {_WHOLE}, total(outside * hours)
+        f"""SELECT start, sum(kind = {TASK} AND began >= start), sum(lost AND began >= start),
+            owner, sum(kind = {TASK}), total((1 - paused) * cpus * {hours}),
+            total(mem * {hours}) / 1024, total(gpus * {hours}),
+            sum(lost), total(CASE WHEN lost THEN (1 - paused) * cpus * {hours} END),
+            total(CASE WHEN lost THEN mem * {hours} END) / 1024,
+            total(CASE WHEN lost THEN gpus * {hours} END),
+            total(CASE WHEN paused THEN paused * {hours} END) * {MILLI},
+            total(CASE WHEN paused THEN paused * cpus * {hours} END),
+            sum(CASE WHEN used THEN {hours} * gpus * (used >> 32) END) / {_WHOLE},
+            sum(CASE WHEN used THEN {hours} * gpus * (used & 0xFFFFFFFF) END) / {_WHOLE},
+            total(CASE WHEN outside THEN outside * {hours} END)
         FROM (
             SELECT {columns} FROM launches {_JOIN}
             WHERE {where} AND id >= {first_id(query.since)} AND id NOT IN (SELECT id {both})
             UNION ALL SELECT {columns} FROM live WHERE {where}
-        ) GROUP BY owner ORDER BY owner""",
+        ) CROSS JOIN periods ON {overlaps} GROUP BY owner, start ORDER BY owner, start""",
         {"since": query.since, "until": query.until},
     )
-    report = history_pb2.Usage(since=query.since, until=query.until)
-    for values in sums:
-        report.rows.add(**dict(zip(_USAGE_FIELDS, values, strict=True)))
+    report = _report(periods, sums)
+    if not query.period_starts:
+        del report.periods[:]
+    return report
+
+
+def _report(periods: Sequence[tuple[float, float]], sums: Iterable[Any]) -> history_pb2.Usage:
+    """Build a report from the sums for each owner and period, and add up each owner's total."""
+    report = history_pb2.Usage(since=periods[0][0], until=periods[-1][1])
+    by_start = {start: report.periods.add(since=start, until=stop) for start, stop in periods}
+    totals: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    for start, begun, begun_and_lost, owner, *values in sums:
+        row = dict(zip(_USAGE_FIELDS, values, strict=True))
+        by_start[start].rows.add(name=owner, **row)
+        # The total counts a task only in the first of its periods.
+        for name, value in (row | {"tasks": begun, "preempted_tasks": begun_and_lost}).items():
+            if value is not None:
+                totals[owner][name] = totals[owner].get(name, 0) + value
+    for owner, total in totals.items():
+        report.rows.add(name=owner, **total)
     return report
 
 
@@ -186,7 +217,7 @@ def _paused_part(details: bytes, length_s: float) -> float:
 
 
 def _gpu_use(details: bytes, allocated_s: float) -> int | None:
-    """Return the measured and the busy fraction of an ended task's GPU seconds.
+    """Return the measured and the busy fraction of a task's GPU seconds.
 
     Both are packed into one number, because parsing each task twice would double a report's time.
     """

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
+from itertools import pairwise
 from typing import Final, TypeVar
 
 from master.core.state.records import Executor, Task
@@ -14,12 +15,16 @@ from master.history.recorder import Recorder
 from mesos_py.base.history_file import Db
 from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
-from mesos_py.model.history_records import MAX_PAGE
+from mesos_py.model.history_records import MAX_PAGE, MAX_PERIODS
+from mesos_py.model.task_states import is_terminal
 from mesos_py.security.caller import Caller
 from mesos_py.v1 import history_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 R = TypeVar("R", history_pb2.Tasks, history_pb2.Usage)
+# What running tasks have used so far, by framework ID and task ID.
+type Totals = Mapping[tuple[str, str], pb.TotalUsage]
+type Measure = Callable[[], Awaitable[Totals]]
 
 # How long a query waits for queued records to be written, and for agents' histories to be copied.
 FLUSH_TIMEOUT_S: Final = 5.0
@@ -73,15 +78,24 @@ class HistoryReader:
         except Unavailable:
             return None
 
-    async def usage(self, given: history_pb2.UsageQuery, caller: Caller) -> history_pb2.Usage:
-        """Sum the resource usage in a time range. Raises Conflict if the history is unusable."""
-        query = history_pb2.UsageQuery(by=given.by or "role", since=given.since)
+    async def usage(
+        self, given: history_pb2.UsageQuery, caller: Caller, measure: Measure | None = None
+    ) -> history_pb2.Usage:
+        """Sum the resource usage in a time range. Raises Conflict if the history is unusable.
+
+        Without `measure`, the GPU time of running tasks counts as not measured.
+        """
+        query = history_pb2.UsageQuery(
+            by=given.by or "role", since=given.since, period_starts=given.period_starts
+        )
         if query.by not in queries.GROUPS:
             raise InvalidValue("by", query.by, "must be role or user")
         _check_time("since", given.since)
         _check_time("until", given.until)
+        _check_periods(given)
         if (recorder := self._recorder) is None:
             raise Conflict(DISABLED)
+        measured = await measure() if measure else {}
         now_s = recorder.clock.now().wall_s
         query.until = min(given.until, now_s) if given.HasField("until") else now_s
         if query.since >= query.until:
@@ -89,7 +103,7 @@ class HistoryReader:
         absent = bool(recorder.cluster.expected)
         # Read the live tasks before the history is flushed, so that a task that ends in between is
         # not missed.
-        live = await _live_rows(recorder, now_s)
+        live = await _live_rows(recorder, now_s, measured)
         report = await self._read(
             lambda db: queries.usage(db, query, live, caller), query.since, scan=True
         )
@@ -131,7 +145,7 @@ async def _settle(recorder: Recorder) -> str:
     return recorder.problem
 
 
-async def _live_rows(recorder: Recorder, now_s: float) -> list[rows.Row]:
+async def _live_rows(recorder: Recorder, now_s: float, measured: Totals) -> list[rows.Row]:
     frameworks, encoder = dict(recorder.cluster.frameworks), rows.Encoder()
     monotonic_s = recorder.clock.now().monotonic_s
     holders: list[Task | Executor] = []
@@ -141,7 +155,9 @@ async def _live_rows(recorder: Recorder, now_s: float) -> list[rows.Row]:
 
     def row(holder: Task | Executor) -> rows.Row:
         if isinstance(holder, Task):
-            return encoder.task(frameworks[holder.framework_id], holder, now_s, monotonic_s)
+            made = encoder.task(frameworks[holder.framework_id], holder, now_s, monotonic_s)
+            total = measured.get((holder.framework_id, holder.task_id))
+            return made if total is None or is_terminal(holder.state) else rows.using(made, total)
         return rows.of_executor(frameworks[holder.framework_id], holder, now_s)
 
     return await sliced(row, holders, SLICE_S)
@@ -150,3 +166,10 @@ async def _live_rows(recorder: Recorder, now_s: float) -> list[rows.Row]:
 def _check_time(field: str, value: float) -> None:
     if not 0 <= value < math.inf:
         raise InvalidValue(field, value, "must be a Unix time")
+
+
+def _check_periods(query: history_pb2.UsageQuery) -> None:
+    if len(starts := query.period_starts) > MAX_PERIODS:
+        raise InvalidValue("period_starts", len(starts), f"must be at most {MAX_PERIODS}")
+    if starts and not (starts[0] == query.since and all(a < b for a, b in pairwise(starts))):
+        raise InvalidValue("period_starts", list(starts), "must begin with since, and ascend")

@@ -149,6 +149,11 @@ class Encoder:
         return shared
 
 
+def using(row: Row, total: pb.TotalUsage) -> Row:
+    """Add a running task's usage so far to its row, where an ended task's last status has it."""
+    return *row[:-1], row[-1] + _STATUS.of(pb.TaskStatus(total_usage=total).SerializeToString())
+
+
 def _profile(
     kind: int, state: pb.TaskState.ValueType, framework: Framework, holder: Task | Executor
 ) -> Profile:

@@ -18,19 +18,25 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
 
 
-def ago(option: str, seconds: float) -> float:
+def ago(option: str, seconds: float, now_s: float | None = None) -> float:
     """Convert a duration option to the Unix time that long ago."""
     if seconds <= 0:
         raise InvalidValue(option, seconds, "must be more than 0")
-    return max(0.0, time.time() - seconds)
+    return max(0.0, (time.time() if now_s is None else now_s) - seconds)
 
 
-def moment(option: str, text: str) -> float:
-    """Convert a local date or time, or a duration before now, to a Unix time."""
+def moment(
+    option: str, text: str, now_s: float | None = None, zone: datetime.tzinfo | None = None
+) -> float:
+    """Convert a date or time, or a duration before now, to a Unix time.
+
+    A time without an offset is in `zone`, or else local.
+    """
     try:
         if text[4:5] == "-":
-            return max(0.0, datetime.datetime.fromisoformat(text).timestamp())
-        return ago(option, float(duration_s.read(text)))
+            given = datetime.datetime.fromisoformat(text)
+            return max(0.0, given.replace(tzinfo=given.tzinfo or zone).timestamp())
+        return ago(option, float(duration_s.read(text)), now_s)
     except ValueError, OverflowError, InvalidValue:
         reason = "must be a duration such as 30d, or a time such as 2026-03-01 or 2026-03-01T22:00Z"
         raise InvalidValue(option, text, reason) from None

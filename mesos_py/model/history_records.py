@@ -11,6 +11,8 @@ from mesos_py.v1 import types_pb2 as pb
 # gRPC metadata that tells the agent that the master itself set `ReadLogRequest.sandbox`.
 NAMES_SANDBOX: Final = ("mesos-py-names-sandbox", "1")
 MAX_PAGE: Final = 1000
+# The most periods in one usage report.
+MAX_PERIODS: Final = 1000
 MAX_RECORD_BYTES: Final = 4096
 MAX_TEXT_CHARS: Final = 1024
 _LARGE_FIELDS: Final = ("labels", "discovery", "container", "health_check", "limits")

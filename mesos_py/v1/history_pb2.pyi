@@ -346,21 +346,29 @@ class UsageQuery(_message.Message):
     BY_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
     UNTIL_FIELD_NUMBER: _builtins.int
+    PERIOD_STARTS_FIELD_NUMBER: _builtins.int
     by: _builtins.str
     """"role" (the default) or "user"."""
     since: _builtins.float
     until: _builtins.float
     """The default is now."""
+    @_builtins.property
+    def period_starts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+        """To split the window into periods: their starts in ascending order, at most 1,000. The first is
+        `since`.
+        """
+
     def __init__(
         self,
         *,
         by: _builtins.str = ...,
         since: _builtins.float = ...,
         until: _builtins.float | None = ...,
+        period_starts: _abc.Iterable[_builtins.float] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_until", b"_until", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_until", b"_until", "by", b"by", "since", b"since", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_until", b"_until", "by", b"by", "period_starts", b"period_starts", "since", b"since", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__until: _TypeAlias = _typing.Literal["until"]  # noqa: Y015
     _WhichOneofArgType__until: _TypeAlias = _typing.Literal["_until", b"_until"]  # noqa: Y015
@@ -476,19 +484,54 @@ class Usage(_message.Message):
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__preempted_tasks) -> _WhichOneofReturnType__preempted_tasks | None: ...
 
+    @_typing.final
+    class Period(_message.Message):
+        """A task counts in `tasks` and `preempted_tasks` of each period that it overlaps."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        SINCE_FIELD_NUMBER: _builtins.int
+        UNTIL_FIELD_NUMBER: _builtins.int
+        ROWS_FIELD_NUMBER: _builtins.int
+        since: _builtins.float
+        until: _builtins.float
+        @_builtins.property
+        def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___Usage.Row]:
+            """Without `past_usage`."""
+
+        def __init__(
+            self,
+            *,
+            since: _builtins.float = ...,
+            until: _builtins.float = ...,
+            rows: _abc.Iterable[Global___Usage.Row] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["rows", b"rows", "since", b"since", "until", b"until"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ROWS_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
     UNTIL_FIELD_NUMBER: _builtins.int
     COVERAGE_FIELD_NUMBER: _builtins.int
     USAGE_HALF_LIFE_SECONDS_FIELD_NUMBER: _builtins.int
+    PERIODS_FIELD_NUMBER: _builtins.int
     since: _builtins.float
     until: _builtins.float
     usage_half_life_seconds: _builtins.float
     """Set if the master has `--usage-half-life`."""
     @_builtins.property
-    def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___Usage.Row]: ...
+    def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___Usage.Row]:
+        """The sums over the whole window."""
+
     @_builtins.property
     def coverage(self) -> Global___Coverage: ...
+    @_builtins.property
+    def periods(self) -> _containers.RepeatedCompositeFieldContainer[Global___Usage.Period]:
+        """One for each of `period_starts` that is before `until`."""
+
     def __init__(
         self,
         *,
@@ -497,10 +540,11 @@ class Usage(_message.Message):
         until: _builtins.float = ...,
         coverage: Global___Coverage | None = ...,
         usage_half_life_seconds: _builtins.float | None = ...,
+        periods: _abc.Iterable[Global___Usage.Period] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds", "coverage", b"coverage", "usage_half_life_seconds", b"usage_half_life_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds", "coverage", b"coverage", "rows", b"rows", "since", b"since", "until", b"until", "usage_half_life_seconds", b"usage_half_life_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds", "coverage", b"coverage", "periods", b"periods", "rows", b"rows", "since", b"since", "until", b"until", "usage_half_life_seconds", b"usage_half_life_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__usage_half_life_seconds: _TypeAlias = _typing.Literal["usage_half_life_seconds"]  # noqa: Y015
     _WhichOneofArgType__usage_half_life_seconds: _TypeAlias = _typing.Literal["_usage_half_life_seconds", b"_usage_half_life_seconds"]  # noqa: Y015

@@ -20,6 +20,7 @@ from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc, agent_pb2_grpc, history_pb2
 from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1 import types_pb2 as pb
 
 HISTORY_TIMEOUT_S: Final = 10.0
 USAGE_TIMEOUT_S: Final = 2.0
@@ -141,6 +142,25 @@ class UsageRelay:
                 else:
                     response.left_out += 1
         return response
+
+    async def task_totals(self, agents: Iterable[Agent]) -> dict[tuple[str, str], pb.TotalUsage]:
+        """Return what the agents' command tasks have used so far, by framework ID and task ID.
+
+        The tasks of an agent that does not answer are left out.
+        """
+        semaphore, totals = asyncio.Semaphore(MAX_PARALLEL), {}
+
+        async def ask(agent: Agent) -> None:
+            async with semaphore:
+                found = await self._query(agent, USAGE_TIMEOUT_S)
+            for each in () if isinstance(found, MesosPyError) else found.containers:
+                # The executor ID of a command task is its task ID.
+                key = each.framework_id.value, each.executor_id.value
+                if key in agent.tasks and not each.custom_executor:
+                    totals[key] = each.total_usage
+
+        await asyncio.gather(*map(ask, agents))
+        return totals
 
     async def _query(self, agent: Agent, timeout_s: float) -> Containers | MesosPyError:
         name = f"agent {agent.info.hostname} ({agent.agent_id})"

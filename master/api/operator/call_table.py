@@ -217,6 +217,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         mutates=True,
         in_console=True,
     ),
+    op.Call.CHECK_ROLES: CallSpec(
+        lambda service, call, caller: service.roles.check_roles(call, caller),
+        requires=permissions.role_changes,
+        mutates=False,
+    ),
     op.Call.GET_PLAN: CallSpec(
         lambda service, call, _: service.plans.get(call),
         requires=permissions.for_all_roles(Action.VIEW_ROLES, Action.GET_QUOTAS),

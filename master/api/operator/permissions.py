@@ -62,10 +62,11 @@ def for_all_roles(*actions: Action) -> Rule:
 
 
 def role_changes(caller: Caller, call: op.Call) -> None:
-    """Require the permission for each field that UPDATE_ROLES changes."""
-    if not call.update_roles.changes:
+    """Require the permission for each field that UPDATE_ROLES changes, or CHECK_ROLES tries."""
+    request = call.check_roles if call.type == op.Call.CHECK_ROLES else call.update_roles
+    if not request.changes:
         caller.require(Action.UPDATE_QUOTAS)
-    for change in call.update_roles.changes:
+    for change in request.changes:
         # An empty list replaces the whole policy.
         fields = set(change.fields) or {"weight", "all others"}
         if "weight" in fields:

@@ -10,7 +10,7 @@ from master.api.operator.explain import explain_framework, explain_role, explain
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
 from master.core.offers.operation_status import resources_of
-from master.history.reader import HistoryReader
+from master.history.reader import HistoryReader, Totals
 from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import NotFound
 from mesos_py.model.operation_listing import with_statuses
@@ -35,10 +35,16 @@ class Queries:
         return op.Response(type=op.Response.GET_TASK_HISTORY, get_task_history=found)
 
     async def get_usage_report(self, call: op.Call, caller: Caller) -> op.Response:
-        report = await self._history.usage(call.get_usage_report, caller)
+        report = await self._history.usage(call.get_usage_report, caller, self._measure_gpus)
         c, by = self._shell.core.cluster, call.get_usage_report.by
         past_usage.add_to_report(c, report, by, Visibility(caller))
         return op.Response(type=op.Response.GET_USAGE_REPORT, get_usage_report=report)
+
+    async def _measure_gpus(self) -> Totals:
+        """Ask the agents how busy the GPUs of their running tasks have been."""
+        known = self._shell.core.cluster.agents.values()
+        agents = [agent for agent in known if any(each.assigned for each in agent.devices)]
+        return await self._usage.task_totals(agents) if agents else {}
 
     def get_operations(self, caller: Caller) -> op.Response:
         c, view = self._shell.core.cluster, Visibility(caller)

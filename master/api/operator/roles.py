@@ -8,7 +8,7 @@ from master.api.operator import convert, past_usage
 from master.api.operator.durable_changes import DurableChanges
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
-from master.core.roles import policies, quotas
+from master.core.roles import policies, policy_preview, quotas
 from mesos_py.policy import RolePolicy
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -49,12 +49,14 @@ class RoleCalls:
         return await self._update(policies.weight_changes(weights), force=False)
 
     async def update_roles(self, call: op.Call) -> op.Response:
-        request = call.update_roles
-        changes = [
-            policies.Change(change.role, change.policy, tuple(change.fields))
-            for change in request.changes
-        ]
-        return await self._update(changes, force=request.force)
+        return await self._update(_changes(call.update_roles), force=call.update_roles.force)
+
+    def check_roles(self, call: op.Call, caller: Caller) -> op.Response:
+        c = self._shell.core.cluster
+        changed = policies.check(c, _changes(call.check_roles), call.check_roles.force)
+        findings = policy_preview.describe(c, changed, caller, self._shell.now())
+        checked = op.Response.CheckRoles(findings=findings)
+        return op.Response(type=op.Response.CHECK_ROLES, check_roles=checked)
 
     def get_quota(self, caller: Caller) -> op.Response:
         status, response = quotas.status(self._shell.core.cluster), op.Response.GetQuota()
@@ -91,3 +93,7 @@ class RoleCalls:
             names = {"agents_not_known": ",".join(unknown)} if unknown else {}
             log.info("role changed", role=change.role, forced=force, **names)
         return response
+
+
+def _changes(request: op.Call.UpdateRoles) -> list[policies.Change]:
+    return [policies.Change(each.role, each.policy, tuple(each.fields)) for each in request.changes]

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from master.console.changes import form
+from master.console.changes import form, roles
 from master.console.paging import Json, Query
 from master.console.wording import sentence
 
-CHANGES: Final[dict[str, form.Change]] = {}
+CHANGES: Final[dict[str, form.Change]] = {
+    "set-policy": roles.set_policy,
+}
 
 
 async def change(query: Query, body: bytes) -> Json:

@@ -16,11 +16,14 @@ from master.console.pages.names import amounts
 from master.console.paging import MAX_PAGE_SIZE, Json, Query, searchable
 from master.core import explain
 from master.core.roles import plans
+from master.core.roles.policy_preview import sees_policy
 from master.plans.reports import as_dict
 from mesos_py.errors import NotFound
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
+from mesos_py.policy_fields import FIELDS, Field
 from mesos_py.resources.vector import MILLI
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller
 from mesos_py.v1 import plan_pb2 as pl
 from mesos_py.v1 import types_pb2 as pb
 
@@ -81,19 +84,62 @@ async def roles(query: Query) -> Json:
                 "revision": revisions.of_role(role, stored.get(role)),
                 "may_change": permissions.may_edit_policy(caller, role),
                 "weight": policy.weight,
-                "priority": policy.priority,
+                "policy": _policy(query, role, policy, stored.get(role, DEFAULT_POLICY)),
                 "guarantee": amounts(policy.guarantee) if sees_quota else {},
                 "limit": {n: m / MILLI for n, m in policy.limit.items()} if sees_quota else {},
                 "held": amounts(c.ledger.held_under(role)),
                 "share": share(role),
                 "past": _past(past[role], with_users=bool(exact)) if past else None,
                 "frameworks": members[role],
-                "planned": c.plans.plan is not None and role in c.plans.plan.consumers,
                 "waiting": await first_findings(query, waiting[role]) if role in waiting else None,
             }
         )
         await pacer.step()
-    return {**page, "rows": rows}
+    return {**page, "rows": rows, "fields": [_field(each) for each in FIELDS]}
+
+
+def _field(field: Field) -> Json:
+    return {
+        "name": field.name,
+        "label": field.label,
+        "example": field.example,
+        "meaning": field.meaning,
+        "default": field.text(DEFAULT_POLICY),
+    }
+
+
+def _is_shown(caller: Caller, role: str, field: Field) -> bool:
+    is_quota = field.name in ("guarantees", "limits")
+    return sees_policy(caller, role) if is_quota else caller.may(Action.VIEW_ROLES, role)
+
+
+def typed_policy(caller: Caller, role: str, stored: RolePolicy) -> dict[str, str]:
+    """Return the text with which each field of the policy dialog starts."""
+    return {
+        field.name: field.text(stored if _is_shown(caller, role, field) else DEFAULT_POLICY)
+        for field in FIELDS
+    }
+
+
+def _policy(query: Query, role: str, effective: RolePolicy, stored: RolePolicy) -> Json:
+    """Describe the value of each field that applies to a role, and where it comes from."""
+    c, caller = query.cluster, query.view.caller
+    typed, planned = typed_policy(caller, role, stored), plans.governed_fields(c, role)
+    found = {}
+    for field in FIELDS:
+        source, policy = role, effective
+        if field.is_inherited and not field.is_set(effective):
+            above = (each for each in ancestors(role)[1:] if field.is_set(c.policy(each)))
+            if (nearest := next(above, None)) is not None:
+                source, policy = nearest, c.policy(nearest)
+        is_shown = _is_shown(caller, source, field)
+        found[field.name] = {
+            "value": field.words(policy) if is_shown else "hidden",
+            "inherited_from": source if is_shown and source != role else None,
+            "planned": field.attribute in planned,
+            "text": typed[field.name],
+        }
+    return found
 
 
 def _past(past: pb.PastUsage, *, with_users: bool) -> Json:

@@ -25,7 +25,7 @@ from mesos_py.errors import InvalidValue, MesosPyError, shortened
 from mesos_py.model.messages import Message, role_name, untyped
 from mesos_py.model.task_units import check_priority
 from mesos_py.model.time_limits import limits_in, obeys_limits
-from mesos_py.policy import ancestors
+from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
 from mesos_py.security.authorization.actions import Action
@@ -163,14 +163,21 @@ def need_of(item: pb.Request, role: str, clock_offset_s: float = 0.0) -> alloc.N
 
 
 def apply_limits(c: Cluster, framework: Framework) -> bool:
-    """Cap a framework's requests at what its roles may declare. Return whether they changed.
+    """Cap a framework's requests at what its roles may declare. Return whether they changed."""
+    state, capped = framework.needs, limited(framework, c.policies)
+    is_changed = state.rows != capped.rows
+    state.accepted, state.rows, state.reductions = capped.accepted, capped.rows, capped.reductions
+    return is_changed
+
+
+def limited(framework: Framework, policies: Mapping[str, RolePolicy]) -> Needs:
+    """Return a framework's requests as `policies` would cap them.
 
     Requests count against a limit in declaration order. A request that exceeds the limit has its
     task count reduced. The request is dropped if it is a gang, or if not even one task fits.
     """
-    state = framework.needs
-    before, offset_s = state.rows, framework.registered.monotonic_s - framework.registered.wall_s
-    state.accepted, state.reductions = [], []
+    state = Needs(declared=framework.needs.declared)
+    offset_s = framework.registered.monotonic_s - framework.registered.wall_s
     rows: list[alloc.Need] = []
     used: dict[str, dict[str, int]] = {}
     if not (is_allowed := _may_run_tasks(framework)) and state.declared:
@@ -186,14 +193,14 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
             continue
         resources = Resources.from_proto("requests.resources", item.resources)
         is_limited = obeys_limits(resources, is_service=item.service)
-        times = limits_in(c.policies, role) if is_limited else None
+        times = limits_in(policies, role) if is_limited else None
         if times and not times.allows(item.max_task_duration.nanoseconds / 1e9):
             state.reductions.append(
                 what + ": dropped, its time limit is above " + untyped(times.maximum)
             )
             continue
         requested = item.count if item.HasField("count") else 1
-        limiting, limit = _limit(c, role)
+        limiting, limit = _limit(policies, role)
         spent = used.setdefault(limiting, {})
         count, short = _allowed(resources, requested, limit, spent)
         if count < requested:
@@ -220,13 +227,13 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         state.accepted.append(accepted)
         rows.append(need_of(accepted, role, offset_s))
     state.rows = tuple(rows)
-    return state.rows != before
+    return state
 
 
-def _limit(c: Cluster, role: str) -> tuple[str, Mapping[str, int]]:
+def _limit(policies: Mapping[str, RolePolicy], role: str) -> tuple[str, Mapping[str, int]]:
     """Return the nearest role with a need limit and that limit, or (role, {}) if none."""
     for name in ancestors(role):
-        limit = c.policy(name).need_limit
+        limit = policies.get(name, DEFAULT_POLICY).need_limit
         if limit:
             return name, limit
     return role, {}

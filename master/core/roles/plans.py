@@ -260,13 +260,20 @@ def check_roles(c: Cluster, roles: Iterable[str], known: Framework | None) -> No
             raise InvalidValue("framework_info.roles", role, reason)
 
 
+def governed_fields(c: Cluster, role: str) -> tuple[str, ...]:
+    """Return the attributes of a role's policy that only the plan may set."""
+    if (plan := c.plans.latest) is None:
+        return ()
+    return ("weight", "guarantee", "limit") if role in plan.consumers else ("guarantee",)
+
+
 def check_policy(c: Cluster, role: str, policy: RolePolicy, where: str) -> None:
     """Raise Conflict if a change would give a role a policy that the plan governs."""
     plan, old = c.plans.latest, c.latest_policies.get(role, RolePolicy())
     if plan is None:
         return
     default = c.default_policy(role)
-    for field in ("weight", "guarantee", "limit") if role in plan.consumers else ("guarantee",):
+    for field in governed_fields(c, role):
         if getattr(policy, field) not in (getattr(old, field), getattr(default, field)):
             raise Conflict(
                 f"{where}: the {field} of role {role!r} is governed by plan {plan.name!r} "

@@ -19,6 +19,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Offer
 from master.core.state.registry import ROLE, WEIGHT
 from master.core.validation.policy_checks import Violation, find_violations
+from mesos_py import policy_fields
 from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_role
@@ -39,19 +40,7 @@ from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
 # Protobuf field name -> RolePolicy attribute.
-FIELDS: Final = {
-    "weight": "weight",
-    "priority": "priority",
-    "guarantees": "guarantee",
-    "limits": "limit",
-    "need_limits": "need_limit",
-    "agents": "agents",
-    "user_limits": "user_limit",
-    "user_jobs": "user_jobs",
-    "default_time_limit": "default_time_limit_s",
-    "max_time_limit": "max_time_limit_s",
-    "max_gpu_idle": "max_gpu_idle_s",
-}
+FIELDS: Final = {each.name: each.attribute for each in policy_fields.FIELDS}
 _WIRE: Final = {attribute: wire for wire, attribute in FIELDS.items()}
 
 
@@ -85,28 +74,14 @@ def update(
 ) -> None:
     """Apply policy changes atomically, and call `on_durable` once they are in effect.
 
-    `force` accepts guarantees beyond the cluster's capacity and resource names that look
-    misspelled. Raises InvalidValue, Conflict (inconsistent policies), InsufficientResources or
-    TooLarge, without changing state.
+    Raises like `check`, or TooLarge, without changing state.
     """
-    latest = dict(c.latest_policies)
+    changes = list(changes)
+    changed = check(c, changes, force)
     records: dict[str, Message | None] = {}
-    changed: dict[str, RolePolicy] = {}
-    names: dict[str, str] = {}
     for change in changes:
-        role = check_role("role", change.role)
-        if role in changed:
-            raise InvalidValue("role", role, "is in the call twice")
-        names[role] = change.where or f"changes[{role}].policy"
-        merged = changed[role] = _merged(c, change, names[role])
-        plans.check_policy(c, role, merged, names[role])
-        records.update(_records(c, change, merged))
-        latest[role] = merged
-        if merged.is_default:
-            del latest[role]
-    if not force:
-        _reject_misspelled(c, changed, names)
-    _require_feasible(c, latest, names, force)
+        records.update(_records(c, change, changed[change.role]))
+    latest = _with(c.latest_policies, changed)
     before, c.latest_policies = c.latest_policies, latest
 
     def stored(now: Now) -> None:
@@ -118,6 +93,36 @@ def update(
     except Exception:
         c.latest_policies = before
         raise
+
+
+def check(c: Cluster, changes: Iterable[Change], force: bool) -> dict[str, RolePolicy]:
+    """Validate policy changes, and return the policies that the changed roles would have.
+
+    `force` accepts guarantees beyond the cluster's capacity and resource names that look
+    misspelled. Raises InvalidValue, Conflict (inconsistent policies) or InsufficientResources.
+    """
+    changed: dict[str, RolePolicy] = {}
+    names: dict[str, str] = {}
+    for change in changes:
+        role = check_role("role", change.role)
+        if role in changed:
+            raise InvalidValue("role", role, "is in the call twice")
+        names[role] = change.where or f"changes[{role}].policy"
+        changed[role] = _merged(c, change, names[role])
+        plans.check_policy(c, role, changed[role], names[role])
+    if not force:
+        _reject_misspelled(c, changed, names)
+    _require_feasible(c, _with(c.latest_policies, changed), names, force)
+    return changed
+
+
+def _with(old: Mapping[str, RolePolicy], new: Mapping[str, RolePolicy]) -> dict[str, RolePolicy]:
+    """Merge two sets of policies, without the new ones that are the default."""
+    merged = {**old, **new}
+    for role, policy in new.items():
+        if policy.is_default:
+            del merged[role]
+    return merged
 
 
 def _merged(c: Cluster, change: Change, where: str) -> RolePolicy:

@@ -63,9 +63,10 @@ def test_commands_find_tasks_that_a_new_leader_copied_from_the_agent(tmp_path):
         assert header.endswith(
             b'"lost_cpu_hours","lost_mem_gb_hours","lost_gpu_hours",'
             b'"paused_hours","paused_cpu_hours","past_cpus","past_mem_mb","past_gpus",'
-            b'"measured_gpu_hours","busy_gpu_hours","outside_gpu_hours"'
+            b'"measured_gpu_hours","busy_gpu_hours","outside_gpu_hours",'
+            b'"idle_gpu_hours","unmeasured_gpu_hours"'
         )
-        assert row.endswith(b',0,0.0,0.0,0.0,0.0,0.0,"","","","","",0.0')
+        assert row.endswith(b',0,0.0,0.0,0.0,0.0,0.0,"","","","","",0.0,"",0.0')
         assert b"LOST-CPU-HOURS" in cluster.cli("usage").out
 
 

@@ -34,10 +34,16 @@ def test_role_policy_is_listed_and_survives_a_master_restart(cluster):
         *("roles", "set", "eng/web", "--weight", "2", "--priority", "-3", "--limit", "cpus:3"),
         *("--guarantee", "cpus:1.5;mem:64", "--need-limit", "cpus:1", "--agents", "a,later"),
     )
-    assert (output.code, output.err) == (
-        0,
-        "note: no agent is known as later (it may register later)\n",
-    )
+    assert output.code == 0
+    assert output.err.splitlines() == [
+        "the weight of 'eng/web' changed from 1 to 2",
+        "the priority of 'eng/web' changed from 0 to -3",
+        "the guarantee of 'eng/web' changed from none to 1.5 CPUs and 64 MB of memory",
+        "the limit of 'eng/web' changed from none to 3 CPUs",
+        "the need limit of 'eng/web' changed from none to 1 CPU",
+        "the dedicated agents of 'eng/web' changed from none to a, later",
+        "note: no agent is known as later (it may register later)",
+    ]
     assert cluster.cli("roles", "set", "ops", "--limit", "cpus:0").code == 0
     before = rows(cluster)
     assert list(before) == ["eng", "eng/web", "ops"]

@@ -101,6 +101,7 @@ def operator_calls(agent, spare, framework, task):
         "READ_FILE": (DENIED, {"path": "/master/log", "offset": 0}),
         "UPDATE_WEIGHTS": (DENIED, {"weight_infos": [{"role": ROLE, "weight": 2}]}),
         "UPDATE_ROLES": (DENIED, {"changes": [role_change]}),
+        "CHECK_ROLES": (DENIED, {"changes": [role_change]}),
         "UPDATE_QUOTA": (DENIED, {"quota_configs": [limits]}),
         "SET_QUOTA": (DENIED, {"quota_request": quota}),
         "REMOVE_QUOTA": (DENIED, {"role": "other"}),

@@ -12,6 +12,15 @@ from master.api.operator.call_table import CALLS
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.v1 import operator_pb2 as op
 
+_STRICT_POLICY = {
+    "weight": 3,
+    "guarantees": {"cpus": {"value": 1}},
+    "user_limits": {"cpus": {"value": 1}},
+    "user_jobs": 1,
+    "max_time_limit": 60,
+    "max_gpu_idle": 60,
+}
+
 
 class Subjects(NamedTuple):
     """The names that one round of requests asks about. Each may have ceased to exist."""
@@ -36,6 +45,7 @@ def operator_calls(subjects):
         {"agent_id": {"value": subjects.agent}},
         {"role": subjects.role},
         {"text": subjects.plan_text, "dry_run": True},
+        {"changes": [{"role": subjects.role, "policy": _STRICT_POLICY}], "force": True},
     )
     for kind, spec in CALLS.items():
         if spec.mutates or spec.audited or spec.handler is None:

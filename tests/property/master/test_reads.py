@@ -25,6 +25,7 @@ NEVER_ANSWERED = {
     *("/destroy-volumes", "/machine/down", "/machine/up", "/", "/ui", "/redirect"),
     # They read the master's log or task history, which the simulated master does not keep.
     *("/files/browse", "/files/download", "/files/read", "GET_USAGE_REPORT"),
+    "/ui/api/usage",
     # They read from an agent.
     *("/ui/download", "/ui/api/download", "/ui/api/file", "/ui/api/files", "/ui/api/task-details"),
 }

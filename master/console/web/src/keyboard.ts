@@ -9,6 +9,7 @@ export const USER_MENU = [
   { page: "tasks", label: "Tasks", key: "t" },
   { page: "agents", label: "Agents", key: "a" },
   { page: "calendar", label: "Calendar", key: "l" },
+  { page: "usage", label: "Usage", key: "i" },
 ];
 export const OPERATOR_MENU = [
   { page: "overview", label: "Overview", key: "o" },

@@ -20,6 +20,7 @@ import { Reservations, Volumes } from "./pages/reservations";
 import { RolePage, Roles } from "./pages/roles";
 import { SearchPage } from "./pages/search";
 import { TaskPage, Tasks } from "./pages/tasks";
+import { Usage } from "./pages/usage";
 import { PlanPage } from "./plan/page";
 import { href, route } from "./router";
 import { SessionContext } from "./session";
@@ -50,6 +51,7 @@ const PAGES = new Map<string, ComponentType<{ session: Session }>>([
   ["volumes", Volumes],
   ["maintenance", Maintenance],
   ["calendar", Calendar],
+  ["usage", Usage],
   ["search", SearchPage],
 ]);
 

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 from click.core import ParameterSource
 
 from mesos_py.base.local_hosts import agent_names
-from mesos_py.cli import completers, output
+from mesos_py.cli import bare_numbers, completers, output
 from mesos_py.cli.options import (
-    DURATION,
-    TIME_LIMIT,
     json_option,
     master_option,
     naming_the_default,
@@ -34,13 +31,10 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.types_pb2 import Role, RolePolicy
 
-_QUANTITY_FIELDS: Final = {
-    "guarantee": "guarantees",
-    "limit": "limits",
-    "need_limit": "need_limits",
-    "user_limit": "user_limits",
-}
 _TIME_FIELDS: Final = ("default_time_limit", "max_time_limit", "max_gpu_idle")
+_dry_run_option: Final = click.option(
+    "--dry-run", is_flag=True, help="Show what would change, and what would be preempted or wait."
+)
 
 
 @click.group(short_help=SUMMARIES["roles"], invoke_without_command=True)
@@ -132,11 +126,10 @@ def _percent(fraction: float | None) -> str:
 )
 @click.argument("role", shell_complete=completers.roles)
 @click.option(
-    "--weight", type=float, metavar="NUMBER", help="Fair-share weight relative to sibling roles."
+    "--weight", metavar="NUMBER", help="Fair-share weight relative to sibling roles."
 )
 @click.option(
     "--priority",
-    type=int,
     metavar="N",
     help="Priority under the master's --allocator priority; higher goes first.",
 )
@@ -162,19 +155,19 @@ def _percent(fraction: float | None) -> str:
 )
 @click.option(
     "--default-time-limit",
-    type=TIME_LIMIT,
+    metavar="DURATION",
+    callback=bare_numbers.note_time_limit,
     help="Time limit of GPU services, and of batch work that sets none.  [default: the maximum]",
 )
-@click.option("--max-time-limit", type=TIME_LIMIT, help="Longest time limit of batch work.")
+@click.option("--max-time-limit", metavar="DURATION", callback=bare_numbers.note_time_limit, help="Longest time limit of batch work.")
 @click.option(
     "--max-gpu-idle",
-    type=DURATION,
+    metavar="DURATION",
     help="Stop work that has not used its GPUs for this long, if other work waits.",
 )
 @click.option("--user-limit", metavar="AMOUNTS", help="Maximum resources of one user.")
 @click.option(
     "--user-jobs",
-    type=int,
     metavar="N",
     help="Maximum running batch tasks of one user. A gang counts as one.",
 )
@@ -196,8 +189,9 @@ def _percent(fraction: float | None) -> str:
     is_flag=True,
     help="Allow guarantees above the cluster's capacity, and names that look misspelt.",
 )
+@_dry_run_option
 @with_master
-def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -> None:
+def set_(client: OperatorClient, /, *, role: str, force: bool, dry_run: bool, **options: Any) -> None:
     """Update the policy of ROLE. Omitted settings are unchanged.
 
     \b
@@ -209,16 +203,15 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
       mesos-py roles set web --no-limit            # remove only the limit
 
     AMOUNTS, such as "cpus:10;mem:2048", replace the option's whole previous value. The change
-    applies once it is stored. Conflicting offers are rescinded; running tasks are not affected.
+    applies once it is stored. Running tasks are not shortened, but waiting work can preempt them
+    for a new guarantee or share. Use --dry-run to see which.
     """
     policy, fields = changes_of(options)
+    if dry_run:
+        _preview(client, role, policy, fields, force=force)
+        return
     with noting_short(client) if "agents" in fields else contextlib.nullcontext():
-        try:
-            client.update_role(role, policy, fields, force=force)
-        except MesosPyError as error:
-            error.message = _naming_option(error.message, role)
-            raise
-    click.echo(f"{role}: {_summary(client, role)}")
+        _update(client, role, policy, fields, force=force)
     _warn_unknown_agents(client, policy.agents)
     _warn_unknown_resources(
         client, {*policy.guarantees, *policy.limits, *policy.need_limits, *policy.user_limits}
@@ -227,16 +220,45 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
 
 @command.command(short_help="Remove a role's policy.")
 @click.argument("role", shell_complete=completers.roles)
+@_dry_run_option
 @with_master
-def unset(client: OperatorClient, *, role: str) -> None:
+def unset(client: OperatorClient, *, role: str, dry_run: bool) -> None:
     """Remove the weight, priority, guarantee, limits and dedicated agents of ROLE.
 
     Its frameworks keep running.
     """
     from mesos_py.v1.types_pb2 import RolePolicy
 
-    client.update_role(role, RolePolicy())
-    click.echo(f"{role}: {_summary(client, role)}")
+    (_preview if dry_run else _update)(client, role, RolePolicy(), [], force=False)
+
+
+def _preview(
+    client: OperatorClient, role: str, policy: RolePolicy, fields: list[str], *, force: bool
+) -> None:
+    with _naming_options(role):
+        for finding in client.check_role(role, policy, fields, force=force):
+            click.echo(output.printable(finding))
+
+
+def _update(
+    client: OperatorClient, role: str, policy: RolePolicy, fields: list[str], *, force: bool
+) -> None:
+    """Change a policy. Print the new one, and on stderr, the values that changed."""
+    from mesos_py.policy import policy_from_proto
+    from mesos_py.policy_fields import differences
+    from mesos_py.v1.types_pb2 import Role
+
+    def current() -> Role | None:
+        return next((each for each in client.roles() if each.name == role), None)
+
+    before = current()
+    with _naming_options(role):
+        client.update_role(role, policy, fields, force=force)
+    after = current()
+    click.echo(f"{role}: {_summary(after) if after else 'no policy'}")
+    old, new = (policy_from_proto("policy", (each or Role()).policy) for each in (before, after))
+    for line in differences(role, old, new, "changed"):
+        click.echo(output.printable(line), err=True)
 
 
 def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
@@ -244,50 +266,34 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
 
     Raises InvalidValue naming the option.
     """
-    from mesos_py.policy import parse_amounts
-    from mesos_py.resources.vector import MILLI
+    from mesos_py.policy_fields import FIELDS
     from mesos_py.v1.types_pb2 import RolePolicy
 
     policy, fields = RolePolicy(), []
-    for name in ("weight", "priority", *_QUANTITY_FIELDS, "agents", "user_jobs", *_TIME_FIELDS):
-        value, cleared = options[name], options[f"no_{name}"]
-        option = f"--{name.replace('_', '-')}"
-        if value is not None and cleared:
-            cleared_by = f"--no-{name.replace('_', '-')}"
-            raise InvalidValue(option, value, f"cannot be given together with {cleared_by}")
-        if value is None and not cleared:
-            continue
-        fields.append(_QUANTITY_FIELDS.get(name, name))
-        if cleared:
-            continue
-        if name in _QUANTITY_FIELDS:
-            for scalar, milli in parse_amounts(option, value).items():
-                getattr(policy, _QUANTITY_FIELDS[name])[scalar].value = milli / MILLI
-        elif name == "agents":
-            policy.agents.extend(_hosts(option, value))
-        else:
-            try:
-                setattr(policy, name, value)
-            except ValueError:
-                raise InvalidValue(option, value, "must be a 32-bit number") from None
+    for field in FIELDS:
+        name = field.option.removeprefix("--")
+        text, cleared = (options[key.replace("-", "_")] for key in (name, f"no-{name}"))
+        if text is not None and cleared:
+            raise InvalidValue(field.option, text, f"cannot be given together with --no-{name}")
+        if text is not None:
+            policy.MergeFrom(field.parse(field.option, text))
+        if text is not None or cleared:
+            fields.append(field.name)
     if not fields:
         raise click.UsageError("nothing to set: specify --weight, --limit or another option")
     return policy, fields
 
 
-def _naming_option(message: str, role: str) -> str:
-    """Replace a leading API field, such as `changes[web].policy.limits.cpus`, with its option."""
-    if not (match := re.match(rf"changes\[{re.escape(role)}]\.policy\.(\w+)(\.)?", message)):
-        return message
-    name = next((name for name, field in _QUANTITY_FIELDS.items() if field == match[1]), match[1])
-    return f"--{name.replace('_', '-')}{' ' if match[2] else ''}{message[match.end() :]}"
+@contextlib.contextmanager
+def _naming_options(role: str) -> Iterator[None]:
+    """Make the master's errors name options instead of API fields."""
+    from mesos_py.policy_fields import naming_field
 
-
-def _hosts(option: str, text: str) -> list[str]:
-    hosts = [host.strip() for host in text.split(",")]
-    if "" in hosts:
-        raise InvalidValue(option, text, "has an empty name")
-    return hosts
+    try:
+        yield
+    except MesosPyError as error:
+        error.message = naming_field(error.message, role, lambda field: field.option)
+        raise
 
 
 def _warn_unknown_agents(client: OperatorClient, named: Iterable[str]) -> None:
@@ -364,14 +370,11 @@ def _find(client: OperatorClient, role: str) -> Role:
     raise NotFound("role", role, "has no frameworks and no policy")
 
 
-def _summary(client: OperatorClient, role: str) -> str:
+def _summary(role: Role) -> str:
     """Return a one-line summary of the role's current policy."""
     from mesos_py.cli import rows
 
-    try:
-        row: Row = rows.role_row(_find(client, role))
-    except NotFound:
-        return "no policy"
+    row = rows.role_row(role)
     parts = [f"weight {output.amount(row['weight'])}"]
     if row["priority"]:
         parts.append(f"priority {row['priority']}")

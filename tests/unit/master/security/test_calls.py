@@ -42,6 +42,13 @@ NEEDS = [
         [Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS],
         "a",
     ),
+    ("CHECK_ROLES", None, [Action.UPDATE_QUOTAS], None),
+    (
+        "CHECK_ROLES",
+        {"changes": [{"role": "a"}]},
+        [Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS],
+        "a",
+    ),
     ("GET_PLAN", None, READ_PLAN, "a"),
     ("CHECK_PLAN", None, READ_PLAN, "a"),
     ("APPLY_PLAN", None, [Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS], "a"),

@@ -19,7 +19,7 @@ import type { Agent, Page, Session, Task } from "../types";
 import { agentColumns, agentNote } from "./agents";
 import { FAILURE_COLUMNS } from "./tasks";
 
-type Name = "cpus" | "mem";
+type Name = "cpus" | "mem" | "gpus";
 type Key = `${Name}_${"total" | "allocated" | "used"}` | "time" | "tasks";
 
 interface Data {
@@ -215,6 +215,9 @@ export function Overview({ session }: { session: Session }) {
               />
               <Waiting />
               <div class="columns">
+                {series(data, "gpus_total").some(Boolean) && (
+                  <Resource data={data} name="gpus" title="GPUs" />
+                )}
                 <Resource data={data} name="cpus" title="CPUs" />
                 <Resource data={data} name="mem" title="Memory" />
                 <Card title="Tasks">
@@ -238,7 +241,7 @@ export function Overview({ session }: { session: Session }) {
                 terms={{
                   Capacity: "What the agents provide.",
                   Allocated: "What tasks and executors have been given.",
-                  Used: "What the agents measure them using.",
+                  Used: "What the agents measure them using. A GPU counts with its utilization, if that is known.",
                 }}
               />
             </>

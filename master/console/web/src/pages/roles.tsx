@@ -1,4 +1,4 @@
-import { call, useLive } from "../api";
+import { useLive } from "../api";
 import {
   Card,
   Empty,
@@ -10,7 +10,8 @@ import {
   Search,
   Share,
 } from "../components/basics";
-import { Action, Field } from "../components/dialog";
+import { Change } from "../components/change";
+import { Field } from "../components/dialog";
 import { Explanation, waitingNote } from "../components/explanation";
 import { PagedTable, Table, useListParams, type Column } from "../components/table";
 import { amounts, duration, number } from "../format";
@@ -19,12 +20,31 @@ import { useSession } from "../session";
 import type { Amounts, Page } from "../types";
 import { FrameworkTable, USAGE_TERMS } from "./frameworks";
 
+/** A field of every policy. The master lists them, so that the page cannot omit one. */
+interface PolicyField {
+  name: string;
+  label: string;
+  example: string;
+  meaning: string;
+  default: string;
+}
+
+/** One role's value of a field. `text` is what the role itself sets, as it would be typed. */
+interface Setting {
+  value: string;
+  inherited_from: string | null;
+  planned: boolean;
+  text: string;
+}
+
+type RolesPage = Page<Role> & { fields: PolicyField[] };
+
 export interface Role {
   name: string;
   revision: string;
   may_change: boolean;
   weight: number;
-  priority: number;
+  policy: Record<string, Setting>;
   guarantee: Amounts;
   limit: Amounts;
   held: Amounts;
@@ -32,95 +52,76 @@ export interface Role {
   /** Null without `--usage-half-life`. Only the page of one role has `users`. */
   past: { half_life: number; mean: Amounts; users: { name: string; mean: Amounts }[] } | null;
   frameworks: number;
-  planned: boolean;
   waiting: string[] | null;
 }
 
 const NO_POLICY = "none";
-const NUMBER = /^\d+(\.\d+)?$/;
-const amountsText = (values: Amounts) =>
-  Object.entries(values)
-    .map((each) => each.join(":"))
-    .join(";");
 
-function parseAmounts(label: string, text: string): Record<string, { value: number }> {
-  const items = text.split(";").filter((item) => item.trim());
-  const found = new Map<string, { value: number }>();
-  for (const [name = "", value = "", ...rest] of items.map((item) =>
-    item.split(":").map((part) => part.trim()),
-  )) {
-    if (!name || !NUMBER.test(value) || rest.length || found.has(name)) {
-      throw new Error(
-        `${label}: "${text}" must name each resource once, as in cpus:4;mem:8192 (in MB).`,
-      );
-    }
-    found.set(name, { value: Number(value) });
-  }
-  return Object.fromEntries(found);
-}
-
-function parseNumber(label: string, text: string): number {
-  if (!NUMBER.test(text.trim().replace(/^-/, "")))
-    throw new Error(`${label}: "${text}" is not a number.`);
-  return Number(text);
-}
-
-function EditPolicy({ role }: { role?: Role }) {
+function EditPolicy({ role, fields }: { role?: Role; fields: PolicyField[] }) {
   const { may } = useSession();
-  if (role?.planned)
-    return (
-      <a href={href("plan", { tab: may.check_plan ? "edit" : "", q: role.name })}>
-        Set by the plan
-      </a>
-    );
   if (!(role ? role.may_change : may.add_policy)) return null;
-  const initial: Record<string, string> = {
-    weight: String(role?.weight ?? 1),
-    priority: String(role?.priority ?? 0),
-    guarantees: amountsText(role?.guarantee ?? {}),
-    limits: amountsText(role?.limit ?? {}),
-  };
-  async function save(given: Record<string, string>) {
-    const name = role?.name ?? given.role!.trim();
-    // Send only what changed, since weights and quotas have separate permissions.
-    const fields = Object.keys(initial).filter((key) => given[key] !== initial[key]);
-    if (!fields.length) throw new Error("Change at least one value.");
-    const policy = {
-      weight: parseNumber("Weight", given.weight!),
-      priority: parseNumber("Priority", given.priority!),
-      guarantees: parseAmounts("Guarantee", given.guarantees!),
-      limits: parseAmounts("Limit", given.limits!),
-    };
-    await call(
-      "UPDATE_ROLES",
-      { changes: [{ role: name, policy, fields }] },
-      role?.revision ?? NO_POLICY,
-    );
-    return `The policy of ${name} was saved.`;
-  }
+  const editable = fields.filter((field) => !role?.policy[field.name]!.planned);
   return (
-    <Action
+    <Change
+      change="set-policy"
+      params={{ role: role?.name, revision: role?.revision ?? NO_POLICY }}
       label={role ? "Edit policy" : "Add policy"}
       verb="Save policy"
       title={role ? `Policy of ${role.name}` : "New role policy"}
-      revision={role?.revision}
-      run={save}
     >
-      <p>
-        The policy applies to new offers at once. A guarantee can cause tasks of other roles to be
-        revoked.
+      <p class="quiet">
+        An empty field has its default or inherited value.
+        {editable.length < fields.length && " The plan sets the fields that are not shown."}
       </p>
-      {!role && <Field label="Role" name="role" required />}
-      <Field label="Weight" name="weight" initial={initial.weight} />
-      <Field label="Priority" name="priority" initial={initial.priority} />
-      <Field
-        label="Guarantee"
-        name="guarantees"
-        initial={initial.guarantees}
-        hint="cpus:4;mem:8192"
-      />
-      <Field label="Limit" name="limits" initial={initial.limits} hint="cpus:16;mem:32768" />
-    </Action>
+      <div class="policy-fields">
+        {!role && <Field label="Role" name="role" required />}
+        {editable.map((field) => (
+          <Field
+            label={field.label}
+            name={field.name}
+            initial={role?.policy[field.name]!.text ?? field.default}
+            hint={`e.g. ${field.example}`}
+          />
+        ))}
+      </div>
+      <label>
+        <input type="checkbox" name="force" /> Force: allow guarantees above the cluster's capacity,
+        and names that look misspelt
+      </label>
+    </Change>
+  );
+}
+
+function Policy({ role, fields }: { role: Role; fields: PolicyField[] }) {
+  const { may } = useSession();
+  const plan = href("plan", { tab: may.check_plan ? "edit" : "", q: role.name });
+  return (
+    <Card title="Policy">
+      <dl class="facts policy">
+        {fields.map((field) => {
+          const { value, inherited_from, planned } = role.policy[field.name]!;
+          return (
+            <div>
+              <dt>{field.label}</dt>
+              <dd>
+                <span class={value === "none" ? "quiet" : "set"}>{value}</span>
+                {inherited_from && (
+                  <>
+                    , from <RoleLink name={inherited_from} />
+                  </>
+                )}
+                {planned && (
+                  <>
+                    , <a href={plan}>set by the plan</a>
+                  </>
+                )}
+                <small>{field.meaning}</small>
+              </dd>
+            </div>
+          );
+        })}
+      </dl>
+    </Card>
   );
 }
 
@@ -140,16 +141,17 @@ export const ROLE_COLUMNS: Column<Role>[] = [
 ];
 
 export function Roles() {
-  const live = useLive<Page<Role>>("roles", useListParams());
+  const live = useLive<RolesPage>("roles", useListParams());
+  const fields = live.data?.fields ?? [];
   const columns: Column<Role>[] = [
     ...ROLE_COLUMNS,
-    { title: "Policy", class: "nowrap", cell: (row) => <EditPolicy role={row} /> },
+    { title: "Policy", class: "nowrap", cell: (row) => <EditPolicy role={row} fields={fields} /> },
   ];
   return (
     <>
       <Header title="Roles">
         <Search label="Search roles" />
-        <EditPolicy />
+        {live.data && <EditPolicy fields={fields} />}
       </Header>
       <Card>
         <Loaded live={live}>
@@ -201,11 +203,11 @@ const PastUsage = ({ past }: { past: NonNullable<Role["past"]> }) => (
 export function RolePage() {
   const { name = "" } = route.use().params;
   return (
-    <Loaded title="Role" live={useLive<Page<Role>>("roles", { name })}>
-      {({ rows: [role] }) => (
+    <Loaded title="Role" live={useLive<RolesPage>("roles", { name })}>
+      {({ rows: [role], fields }) => (
         <>
           <Header title={name} parent={["roles", "Roles"]}>
-            {role && <EditPolicy role={role} />}
+            {role && <EditPolicy role={role} fields={fields} />}
           </Header>
           {!role ? (
             <Card>
@@ -216,14 +218,13 @@ export function RolePage() {
               <Card>
                 <Facts
                   items={[
-                    ...ROLE_COLUMNS.slice(1).map((each): [string, preact.ComponentChildren] => [
-                      each.title,
-                      each.cell(role),
-                    ]),
-                    ["Priority", role.priority],
+                    ["Frameworks", number(role.frameworks)],
+                    ["Usage", <Share part={role.share} />],
+                    ["Holds", amounts(role.held)],
                   ]}
                 />
               </Card>
+              <Policy role={role} fields={fields} />
               {role.past && <PastUsage past={role.past} />}
               <Explanation role={name} />
               <Card title="Frameworks">

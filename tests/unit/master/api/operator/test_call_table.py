@@ -27,6 +27,7 @@ def test_only_get_calls_and_known_exceptions_are_marked_read_only_operator_calls
     assert {name for name in read_only if not name.startswith("GET_")} == {
         "CHECK_CONNECTIVITY",
         "CHECK_PLAN",
+        "CHECK_ROLES",
         "EXPLAIN",
         "INSPECT_HOSTS",
         "LIST_FILES",
