@@ -74,12 +74,13 @@ def _amounts_text(amounts: Mapping[str, int]) -> str:
 
 
 def _amounts_words(amounts: Mapping[str, int]) -> str:
-    return " and ".join(
+    *others, last = (
         amount_in_words(name, gb * MILLI).replace("MB", "GB")
         if (gb := _whole_gb(name, milli))
         else amount_in_words(name, milli)
         for name, milli in amounts.items()
     )
+    return f"{', '.join(others)} and {last}" if others else last
 
 
 def _parse_hosts(where: str, text: str) -> list[str]:

@@ -96,7 +96,7 @@ class _Preview:
                 continue
             name = f"{wait.need.name or framework.info.name!r} of {self._c.user_of(framework)}"
             if placed > was_placed:
-                yield f"the waiting work {name} could start {_tasks(placed)}"
+                yield f"the waiting work {name} could start {_counted(placed)}"
             elif placed < wait.count and (placed < was_placed or reason != old_reason):
                 why = self._disclosure.text(reason) or "it waits for resources"
                 yield f"the waiting work {name} would be held back: {why}"
@@ -145,24 +145,25 @@ class _Preview:
             if self._disclosure.framework(framework.framework_id):
                 tenants = c.ledger.tenants_of(framework.framework_id)
                 jobs[c.user_of(framework)] += len(jobs_in(tenants, role))
-        outcome = "they keep running, and the user's further work waits"
+        outcome = "nothing is stopped, but the user's further work waits"
         for user in sorted(held):
             if excess := _over_limit(held[user], new.user_limit):
                 amounts = scalars_in_words(excess)
                 yield f"the tasks of {user} hold {amounts}, above the limit per user; {outcome}"
             elif new.user_jobs is not None and jobs[user] > new.user_jobs:
-                yield f"user {user} runs {jobs[user]} jobs, above the cap per user; {outcome}"
+                count = _counted(jobs[user], "job")
+                yield f"user {user} runs {count}, above the cap per user; {outcome}"
 
     def _longer_tasks(self, role: str) -> Iterator[str]:
         def outlasts(task: Task) -> bool:
             limits = limits_in(self._policies, task.role)
             is_limited = obeys_limits(task.resources, is_service=bool(task.unit.service))
-            run_s = self._now.wall_s - task.launched_wall_s
+            run_s = self._now.wall_s - (task.launched_wall_s or self._now.wall_s)
             total_s = run_s + task.until_s - self._now.monotonic_s
             return is_limited and limits is not None and not limits.allows(total_s)
 
         if count := sum(is_under(t.role, role) and outlasts(t) for _, t in self._running()):
-            yield f"the new maximum time limit does not shorten {_tasks(count)} already running"
+            yield f"the new maximum time limit does not shorten {_counted(count)} already running"
 
     def _idle_tasks(self, role: str) -> Iterator[str]:
         def governs(task: Task) -> bool:
@@ -187,7 +188,7 @@ class _Preview:
         others = (task for _, task in self._running() if not is_under(task.role, role))
         if count := sum(task.agent_id in agent_ids for task in others):
             yield (
-                f"other roles have {_tasks(count)} on the newly dedicated agents; running tasks "
+                f"other roles have {_counted(count)} on the newly dedicated agents; running tasks "
                 "stay, but those roles could start nothing more there"
             )
         if unknown := policies.unknown_agents(c, RolePolicy(agents=added)):
@@ -214,8 +215,8 @@ def _over_limit(held: Mapping[str, int], limit: Mapping[str, int]) -> dict[str, 
     return _above({name: held.get(name, 0) for name in limit}, limit)
 
 
-def _tasks(count: int) -> str:
-    return f"{count} task" + "s" * (count != 1)
+def _counted(count: int, noun: str = "task") -> str:
+    return f"{count} {noun}" + "s" * (count != 1)
 
 
 def _listed(findings: Iterable[str]) -> list[str]:

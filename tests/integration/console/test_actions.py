@@ -143,7 +143,22 @@ def test_open_dialogs_do_not_overwrite_a_concurrent_change(connect, tmp_path, po
         cluster.cli("roles", "set", "web", "--weight", "2")
         tab.open("roles").press("Edit policy")
         tab.dialog.get_by_label("Priority").fill("1")
-        interfere(lambda: cluster.cli("roles", "set", "web", "--weight", "7.5"), "Save policy")
+        save = tab.dialog.get_by_role("button", name="Save policy")
+        expect(tab.dialog).to_contain_text("from 0 to 1")
+
+        def reweigh(overtaken=None):
+            cluster.cli("roles", "set", "web", "--weight", "7.5")
+            if overtaken:
+                overtaken.continue_()
+
+        if polling:
+            reweigh()
+            expect(save).to_be_disabled()
+        else:
+            tab.page.route(re.compile("request_id="), reweigh)
+            save.click()
+            expect(tab.dialog.get_by_role("alert")).to_contain_text("has changed")
+        tab.page.goto("about:blank")
         assert b"7.5" in cluster.cli("roles").out
         apply()
         for view, button in (("edit", "Dry run and apply…"), ("history", "Roll back to version 1")):

@@ -251,8 +251,8 @@ def _update(
     def current() -> Role | None:
         return next((each for each in client.roles() if each.name == role), None)
 
-    before = current()
     with _naming_options(role):
+        before = current()
         client.update_role(role, policy, fields, force=force)
     after = current()
     click.echo(f"{role}: {_summary(after) if after else 'no policy'}")

@@ -287,6 +287,49 @@ async def test_usage_reports_busy_gpu_hours_only_for_measured_tasks(lead):
     assert found == pytest.approx((8, 3, 1), abs=0.01)
 
 
+async def test_usage_counts_the_measured_gpu_time_of_a_running_task(lead):
+    m = await lead()
+    (framework := m.framework()).start("shell", "unknown", text="cpus:1;gpus:1")
+    m.wait(10)
+
+    async def measure():
+        used = pb.TotalUsage(gpu_measured_seconds=9 * HOUR, gpu_busy_seconds=HOUR)
+        return {(framework.id, "shell"): used}
+
+    [row] = (await m.reader.usage(hist.UsageQuery(), UNRESTRICTED, measure)).rows
+    found = row.gpu_hours, row.measured_gpu_hours, row.busy_gpu_hours
+    assert found == pytest.approx((20, 9, 1), abs=0.01)
+
+
+async def test_usage_splits_tasks_among_periods_and_counts_each_once_in_the_total(lead):
+    m = await lead()
+    framework, start_s = m.framework(), m.world.clock.wall_s
+    used = {"gpu_measured_seconds": 5 * HOUR, "gpu_busy_seconds": HOUR}
+    framework.start("ended", text="cpus:1;gpus:1")
+    m.wait(5)
+    m.finish(framework, "ended", total_usage=used)
+    m.wait(4)
+    framework.start("running", text="cpus:1;gpus:1")
+    m.wait(3)
+    starts = [start_s + hours * HOUR for hours in (1, 2, 6, 8, 10, 99)]
+    report = await m.usage(since=starts[0], period_starts=starts)
+    found = [
+        [(row.tasks, round(row.gpu_hours, 2), round(row.busy_gpu_hours, 2)) for row in period.rows]
+        for period in report.periods
+    ]
+    assert found == [[(1, 1, 0.2)], [(1, 3, 0.6)], [], [(1, 1, 0)], [(1, 2, 0)]]
+    [total], whole = report.rows, await m.usage(since=starts[0])
+    assert (total.tasks, len(whole.periods)) == (2, 0)
+    for field, value in whole.rows[0].ListFields()[1:]:
+        assert getattr(total, field.name) == pytest.approx(value)
+
+
+@pytest.mark.parametrize("starts", [[1], [0, 0], [0, 5, 4], [0, math.nan], range(1001)])
+async def test_usage_refuses_periods_that_do_not_divide_the_window(lead, starts):
+    with pytest.raises(InvalidValue, match="period_starts"):
+        await (await lead()).usage(period_starts=starts)
+
+
 async def test_usage_stops_when_a_task_ends_not_when_it_is_acknowledged(lead):
     m = await lead()
     (framework := m.framework()).start("t")

@@ -138,8 +138,11 @@ def test_roles_show_of_an_unknown_role_exits_with_1(master, cli):
 
 def test_roles_set_sends_only_the_given_fields(master, cli):
     ended = cli("roles", "set", "web", "--weight", "2", "--limit", "cpus:0;mem:2048")
-    assert (ended.code, ended.err) == (0, "")
-    assert ended.out == "web: weight 2, limit cpus:0;mem:2048\n"
+    assert (ended.code, ended.out) == (0, "web: weight 2, limit cpus:0;mem:2048\n")
+    assert ended.err.splitlines() == [
+        "the weight of 'web' changed from 1 to 2",
+        "the limit of 'web' changed from none to 0 CPUs and 2 GB of memory",
+    ]
     (change,) = sent_update(master).changes
     assert list(change.fields) == ["weight", "limits"]
     assert change.policy == types_pb2.RolePolicy(weight=2, limits=amounts(cpus=0, mem=2048))
@@ -162,7 +165,7 @@ def test_roles_set_accepts_all_policy_options_at_once(master, cli):
         "a/b: weight 0.5, priority -7, guarantee cpus:1, limit cpus:2, "
         "need limit cpus:1;mem:0.5, agents host0,host1\n"
     )
-    assert ended.err == ""
+    assert [" changed from " in line for line in ended.err.splitlines()] == [True] * len(options)
     (change,) = sent_update(master).changes
     assert change.role == "a/b"
     assert change.policy == types_pb2.RolePolicy(
@@ -197,9 +200,9 @@ def test_roles_set_notes_unknown_agents_on_stderr(master, cli):
     master.agents.append(fake.agent(0))
     agent_id = f"{fake.CLUSTER}-S0"
     ended = cli("roles", "set", "web", "--agents", f"host0,typo,{agent_id}")
-    assert (ended.code, ended.err) == (
+    assert (ended.code, ended.err.splitlines()[1:]) == (
         0,
-        "note: no agent is known as typo (it may register later)\n",
+        ["note: no agent is known as typo (it may register later)"],
     )
 
 
@@ -217,6 +220,8 @@ def test_roles_set_notes_unknown_agents_on_stderr(master, cli):
         (("--need-limit", "ports:[1-2]"), "--need-limit.ports: '[1-2]': must be a number"),
         (("--agents", "a,,b"), "--agents: 'a,,b': has an empty name"),
         (("--priority", str(2**31)), f"--priority: {2**31}: must be a 32-bit number"),
+        (("--priority", "1.5"), "--priority: '1.5': must be an integer"),
+        (("--max-time-limit", "soon"), "--max-time-limit: 'soon'"),
         (("--weight", "heavy"), "--weight"),
     ],
 )
