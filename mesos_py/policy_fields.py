@@ -157,7 +157,7 @@ FIELDS: Final = (
         label="Priority",
         syntax=_INTEGER,
         example="1",
-        meaning="The role's rank if the master has --allocator priority. Higher goes first.",
+        meaning="The role's rank under the priority allocator. Higher goes first.",
     ),
     Field(
         name="guarantees",

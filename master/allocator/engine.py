@@ -15,7 +15,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import NamedTuple, ClassVar, Final
+from typing import ClassVar, Final, NamedTuple
 
 from master.allocator.claims import Gate
 from master.allocator.cycle import Cycle, Outcome
@@ -507,11 +507,12 @@ class Engine(Allocator):
         self._explained = done if size > MANY_WAITS else None
         return done
 
-    def dry_pass(self, view: ClusterView, now_s: float) -> Pass:
+    def dry_pass(self, view: ClusterView, now_s: float, *, is_preview: bool = False) -> Pass:
         """Run a scheduling pass on a copy of the accounting state, to explain why tasks wait."""
         rules = self._dry_run_rules(view)
         rules.now_s = now_s
         policy = self.make_policy(view, rules, self.scheduler.current(rules, now_s), now_s)
+        policy.is_preview = is_preview
         return self.scheduler.run_pass(policy, rules, now_s, is_thorough=True)
 
     def forecast(
@@ -530,7 +531,7 @@ class Engine(Allocator):
         try:
             for role, policy in policies.items():
                 self.tell(PolicyChanged(role, policy))
-            done = self.dry_pass(view, now_s)
+            done = self.dry_pass(view, now_s, is_preview=True)
             placed = {wait: wait.count - verdict.left for wait, verdict in done.verdicts.items()}
             return Forecast(
                 {(n.task.framework_id, n.task.task_id): n.reason for n in notices_of(done)},

@@ -17,7 +17,9 @@ def ended_task(user, start_s, hours, *, gpus=0, busy=None, role="*", preempted=F
     task.task_id.value, task.framework_id.value = f"{user}-{start_s}", "past"
     task.agent_id.value, task.ended_time = "former", start_s + hours * HOUR
     task.state = pb.TASK_KILLED if preempted else pb.TASK_FINISHED
-    task.resources.extend(Resources.parse("cpus:4;mem:8192" + f";gpus:{gpus}" * bool(gpus)).to_proto())
+    task.resources.extend(
+        Resources.parse("cpus:4;mem:8192" + f";gpus:{gpus}" * bool(gpus)).to_proto()
+    )
     status = task.statuses.add(state=task.state)
     if preempted:
         status.reason = pb.TaskStatus.REASON_CONTAINER_PREEMPTED

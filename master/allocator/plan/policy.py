@@ -22,14 +22,7 @@ from mesos_py.model.messages import Message
 
 
 class PlanPolicy(Retargeting):
-    """The scheduling policy of a resource plan, with one `Pool` of agents for each `Book`.
-
-    Attributes:
-        is_preview: Whether to ignore reclaim delays and rate limits, to show everything that the
-            plan would reclaim.
-    """
-
-    is_preview = False
+    """The scheduling policy of a resource plan, with one `Pool` of agents for each `Book`."""
 
     def _make_pools(self) -> list[Pool]:
         super()._make_pools()

@@ -130,12 +130,14 @@ class Policy:
         displaced: For a waiting service, the instances on draining agents that it replaces.
         capped: The requests that a per-user cap holds back, each with the reason.
         is_paused: Whether preemption is suspended.
+        is_preview: Whether to ignore preemption delays and rate limits, so that a dry run shows
+            everything that a change would preempt.
         allows_loans: Whether short tasks may borrow the CPUs of running tasks.
         is_hurried: Whether `Terms.is_prompt` is set for some role.
         reclaims_first: Whether a plan's consumer reclaims what it owns before it uses other pools.
     """
 
-    is_paused = is_hurried = reclaims_first = False
+    is_paused = is_preview = is_hurried = reclaims_first = False
     allows_loans = True
 
     def __init__(
@@ -311,7 +313,7 @@ class Policy:
 
     def due_s(self, pool: Pool, wait: Wait, since_s: float, *, is_guaranteed: bool) -> float:
         """Return when `wait` may begin to preempt, if it has been eligible since `since_s`."""
-        return since_s + self.options.revocation_patience_s
+        return -math.inf if self.is_preview else since_s + self.options.revocation_patience_s
 
     def may_take_share(self, pool: Pool, wait: Wait, victim: Node, *, rounds_up: bool) -> bool:
         """Return whether `wait` may preempt tasks under the node `victim` to get its fair share.
@@ -326,7 +328,7 @@ class Policy:
 
     def is_enough(self, spent: Spent, *, is_guaranteed: bool) -> bool:
         """Return whether this preemption round has reached the configured rate limit."""
-        return spent.new_fraction >= self.options.revocation_cap - 1e-9
+        return not self.is_preview and spent.new_fraction >= self.options.revocation_cap - 1e-9
 
     def reason(self, pool: Pool, claimant: Contender, victim_role: str, cause: Cause) -> str:
         """Build the message that tells a framework why its task is being preempted."""

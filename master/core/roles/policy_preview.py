@@ -12,11 +12,12 @@ from master.core.roles import needs, policies
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework, Task
+from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.time_limits import limits_in, obeys_limits
-from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors, is_under
+from mesos_py.policy import DEFAULT_POLICY, RolePolicy, is_under
 from mesos_py.policy_fields import differences
 from mesos_py.resources.wording import scalars_in_words
 from mesos_py.security.authorization.actions import Action
@@ -166,17 +167,18 @@ class _Preview:
             yield f"the new maximum time limit does not shorten {_counted(count)} already running"
 
     def _idle_tasks(self, role: str) -> Iterator[str]:
-        def governs(task: Task) -> bool:
-            limits = (self._policies.get(each, DEFAULT_POLICY) for each in ancestors(task.role))
-            return next((each for each in limits if each.max_gpu_idle_s), None) is own
-
-        own = self._policies[role]
-        for framework, task in self._running():
-            if task.idle is not None and governs(task):
-                yield (
-                    f"task {task.name or task.task_id!r} of {self._c.user_of(framework)} has idle "
-                    "GPUs; it would be warned, and then stopped if other work waits for them"
-                )
+        c = self._c
+        for agent in c.agents.values():
+            idle_s = {each.name: each.idle_seconds for each in agent.devices}
+            for task, names in idle_gpus.holders(c, agent):
+                framework = c.frameworks[task.framework_id]
+                limit_s = idle_gpus.limit_in(self._policies, task.role)
+                is_idle = min(idle_s.get(n, 0) for n in names) >= idle_gpus.warning_s(limit_s)
+                if is_idle and is_under(task.role, role) and self._sees(framework, task):
+                    yield (
+                        f"task {task.name or task.task_id!r} of {c.user_of(framework)} has idle "
+                        "GPUs; it would be warned, and then stopped if other work waits for them"
+                    )
 
     def _dedicated(self, role: str, added: frozenset[str]) -> Iterator[str]:
         c = self._c

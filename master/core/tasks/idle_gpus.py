@@ -8,7 +8,7 @@ new leader warns again, and gives the owner the full time to react.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from master.core.state.cluster import Cluster
@@ -18,7 +18,7 @@ from mesos_py.base.clock import Now
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import is_terminal
-from mesos_py.policy import ancestors
+from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.v1 import types_pb2 as pb
 
 # GPUs count as idle after this long, and the owner has at least as long to react to the warning.
@@ -50,8 +50,8 @@ def review(c: Cluster, agent: Agent, now: Now) -> None:
 
 
 def _idleness(c: Cluster, task: Task, idle_s: float, now: Now) -> Idleness | None:
-    limit_s = _limit_s(c, task)
-    if idle_s < (period_s := min(IDLE_S, limit_s / 2)):
+    limit_s = limit_in(c.policies, task.role)
+    if idle_s < (period_s := warning_s(limit_s)):
         return None
     if (known := task.idle) is not None and known.limit_s == limit_s:
         is_due = now.monotonic_s >= known.reclaim_s and idle_s >= limit_s
@@ -67,9 +67,14 @@ def _idleness(c: Cluster, task: Task, idle_s: float, now: Now) -> Idleness | Non
     return Idleness(warning, limit_s, now.monotonic_s + left_s)
 
 
-def _limit_s(c: Cluster, task: Task) -> float:
+def warning_s(limit_s: float) -> float:
+    """Return after how long unused GPUs count as idle, given their role's `max_gpu_idle`."""
+    return min(IDLE_S, limit_s / 2)
+
+
+def limit_in(policies: Mapping[str, RolePolicy], role: str) -> float:
     """Return the role's own or inherited `max_gpu_idle`, or infinity."""
-    for role in ancestors(task.role):
-        if (policy := c.policies.get(role)) is not None and policy.max_gpu_idle_s:
+    for name in ancestors(role):
+        if (policy := policies.get(name)) is not None and policy.max_gpu_idle_s:
             return policy.max_gpu_idle_s
     return math.inf

@@ -79,6 +79,7 @@ def pages(cluster, framework):
         "reservations": ["No reservations"],
         "volumes": ["No persistent volumes"],
         "calendar": ["No advance reservations"],
+        "usage": ["CPU hours per day"],
         "agents": ["north", "south"],
         f"agent?id={cluster.north_id}": ["north", MARKUP],
         "frameworks": [f"shop {MARKUP}"],

@@ -67,7 +67,9 @@ def table(tab, title, names):
     expect(rows.first).to_be_visible()
     cells = [row.locator("td").all_text_contents() for row in rows.all()]
     return {
-        tuple(row[:names]): [None if each == "–" else float(each.replace(",", "")) for each in figures]
+        tuple(row[:names]): [
+            None if each == "–" else float(each.replace(",", "")) for each in figures
+        ]
         for row in cells
         for figures in [row[names : names + len(KEYS)]]
     }

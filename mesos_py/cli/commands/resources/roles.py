@@ -125,9 +125,7 @@ def _percent(fraction: float | None) -> str:
     short_help="Update a role's policy.",
 )
 @click.argument("role", shell_complete=completers.roles)
-@click.option(
-    "--weight", metavar="NUMBER", help="Fair-share weight relative to sibling roles."
-)
+@click.option("--weight", metavar="NUMBER", help="Fair-share weight relative to sibling roles.")
 @click.option(
     "--priority",
     metavar="N",
@@ -159,7 +157,12 @@ def _percent(fraction: float | None) -> str:
     callback=bare_numbers.note_time_limit,
     help="Time limit of GPU services, and of batch work that sets none.  [default: the maximum]",
 )
-@click.option("--max-time-limit", metavar="DURATION", callback=bare_numbers.note_time_limit, help="Longest time limit of batch work.")
+@click.option(
+    "--max-time-limit",
+    metavar="DURATION",
+    callback=bare_numbers.note_time_limit,
+    help="Longest time limit of batch work.",
+)
 @click.option(
     "--max-gpu-idle",
     metavar="DURATION",
@@ -191,7 +194,9 @@ def _percent(fraction: float | None) -> str:
 )
 @_dry_run_option
 @with_master
-def set_(client: OperatorClient, /, *, role: str, force: bool, dry_run: bool, **options: Any) -> None:
+def set_(
+    client: OperatorClient, /, *, role: str, force: bool, dry_run: bool, **options: Any
+) -> None:
     """Update the policy of ROLE. Omitted settings are unchanged.
 
     \b

@@ -49,7 +49,14 @@ _LONG_WAIT_S: Final = 60.0
 @json_option
 @with_master
 def command(
-    client: OperatorClient, *, by: str, since: str, until: str | None, per: str | None, as_csv: bool, as_json: bool
+    client: OperatorClient,
+    *,
+    by: str,
+    since: str,
+    until: str | None,
+    per: str | None,
+    as_csv: bool,
+    as_json: bool,
 ) -> int:
     """Report the CPU, memory and GPU hours allocated to each role or user.
 

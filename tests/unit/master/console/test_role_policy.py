@@ -8,6 +8,7 @@ import pytest
 from master.api.operator.visibility import Visibility
 from master.console import changes
 from master.console.pages import roles as role_pages
+from master.core.state.records import Device
 from mesos_py.cli.commands.resources import roles as commands
 from mesos_py.errors import Conflict, Forbidden, MesosPyError
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy
@@ -18,6 +19,7 @@ from mesos_py.security.caller import UNRESTRICTED
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.denials import caller_without
+from tests.kit.master import plan_world
 from tests.kit.master.core import FakeFramework
 
 EVERY_FIELD = {
@@ -57,7 +59,10 @@ def join(scene, user, role):
 def wait_for(scene, framework, cpus, **fields):
     request = pb.Request(name="sweep", resources=Resources.of(cpus=cpus).to_proto(), **fields)
     framework.call(type=sched.Call.REQUEST, request={"requests": [request]})
-    scene.world.advance(1)
+    scene.world.advance(0.1)
+    # A framework that leaves offers unanswered soon stops counting as waiting.
+    for offer in framework.offers():
+        framework.decline(offer)
 
 
 @pytest.fixture
@@ -201,3 +206,33 @@ async def test_the_dry_run_of_a_harmless_change_reports_no_effect(lab):
         "The limit of 'b' would change from none to 100 CPUs.",
         "No running task would be preempted now.",
     ]
+
+
+async def test_the_dry_run_names_a_task_whose_gpus_are_idle_for_a_new_idle_limit(scene):
+    agent = scene.world.agent(resources="cpus:4;mem:1024;gpus:1")
+    gpus = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.GPU_RESOURCES)
+    (framework := scene.world.framework(capabilities=[gpus])).start("shell", text="cpus:1;gpus:1")
+    agent.report("shell", pb.TASK_RUNNING, framework, container_status={"devices": ["gpu=0"]})
+    idle = Device("gpus", "gpu=0", "", True, False, idle_seconds=600)
+    scene.world.cluster.agents[agent.id].devices = [idle]
+    for limit, is_named in (("1h", False), ("10m", True)):
+        lines = await submit(scene, "*", {"max_gpu_idle": limit}, dry=True)
+        assert lines[-1].startswith("Task 'shell' of ") == is_named
+
+
+async def test_under_a_plan_the_dialog_edits_only_the_fields_that_the_plan_leaves(scene):
+    scene.world = plan_world.new_world()
+    scene.shell.core = scene.world.core
+    scene.world.agent()
+    plan_world.apply(scene.world, {"web": ""})
+    plan_world.need(plan_world.join(scene.world, "web"), 2)
+    policy = await policy_on_page(scene, "web")
+    assert [name for name in policy if policy[name]["planned"]] == [
+        "weight",
+        "guarantees",
+        "limits",
+    ]
+    assert "held back" in " ".join(await submit(scene, "web", {"user_jobs": "0"}, dry=True))
+    with pytest.raises(Conflict) as caught:
+        await submit(scene, "web", {"weight": "5"}, dry=True)
+    assert caught.value.message.startswith("the weight of role 'web' is governed by plan")

@@ -120,7 +120,7 @@ function Window() {
         else update(given);
       }}
     >
-      <Field label="Since" name="since" initial={since} hint="30d, or 2026-03-01" />
+      <Field label="Since" name="since" initial={since} hint="30d, or a date" />
       <Field label="Until" name="until" initial={until} hint="now" />
       <button>Update</button>
     </form>
