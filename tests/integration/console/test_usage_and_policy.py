@@ -2,7 +2,7 @@
 
 import json
 import re
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, time, timedelta
 
 import pytest
 from playwright.sync_api import expect
@@ -18,8 +18,8 @@ from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs("chromium", "root", "gcc")
 
-FIRST_DAY = datetime.now().replace(hour=0, minute=0, second=0, microsecond=0) - timedelta(days=20)
-START_S = FIRST_DAY.timestamp()
+FIRST_DAY = datetime.now(UTC).astimezone().date() - timedelta(days=20)
+START_S = datetime.combine(FIRST_DAY, time()).timestamp()
 SINCE, UNTIL = (f"{FIRST_DAY + timedelta(days=days):%Y-%m-%d}" for days in (0, 15))
 MARKUP = "<img/src=x/onerror=alert(1)>"
 # The table's columns after the names.
