@@ -39,6 +39,7 @@ from master.console.pages import (
     sandbox,
     task_details,
     tasks,
+    usage,
 )
 from master.console.paging import Json, Query
 from master.core.roles import plans
@@ -82,6 +83,7 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "task-details": task_details.details,
     "files": sandbox.files,
     "file": sandbox.file,
+    "usage": usage.usage,
     "roles": roles.roles,
     "plan": roles.plan,
     "reservations": reservations.reservations,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from master.console.changes import form, jobs, tasks
+from master.console.changes import form, jobs, roles, tasks
 from master.console.paging import Json, Query
 from master.console.wording import sentence
 from mesos_py.errors import InvalidValue
@@ -16,6 +16,7 @@ CHANGES: Final[dict[str, form.Change]] = {
     "extend": tasks.extend,
     "kill": tasks.kill,
     "teardown": tasks.teardown,
+    "set-policy": roles.set_policy,
 }
 MAX_REPLIES: Final = 1000
 _MAX_ID_CHARS: Final = 64

@@ -13,6 +13,15 @@ from mesos_py.model.run_tasks import EFFECTS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.v1 import operator_pb2 as op
 
+_STRICT_POLICY = {
+    "weight": 3,
+    "guarantees": {"cpus": {"value": 1}},
+    "user_limits": {"cpus": {"value": 1}},
+    "user_jobs": 1,
+    "max_time_limit": 60,
+    "max_gpu_idle": 60,
+}
+
 
 class Subjects(NamedTuple):
     """The names that one round of requests asks about. Each may have ceased to exist."""
@@ -39,6 +48,7 @@ def operator_calls(subjects):
         {"teardown": framework},
         {"kill_task": framework | {"task_id": {"value": subjects.task}}},
         {"text": subjects.plan_text, "dry_run": True},
+        {"changes": [{"role": subjects.role, "policy": _STRICT_POLICY}], "force": True},
     )
     for kind, spec in CALLS.items():
         if spec.mutates or spec.audited or spec.handler is None:
