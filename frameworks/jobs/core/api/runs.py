@@ -133,12 +133,15 @@ def _submission_row(s: State, submission: Submission, index: int | None) -> Json
         message = waits.absence(progress.job, next(iter(progress.absent.values())))
     elif progress.job is not None and progress.run is not None and not progress.live:
         message = waits.cause(progress.job)[1]
+    is_sweep = submission.count > 1 and index is None
+    attempt = None if is_sweep else progress.live.get(index or 0)
     return {
         "number": submission.number,
         "index": index,
         "name": submission.name,
         "state": progress.state if index is None else progress.state_of(index),
-        "counts": progress.counts()[0] if submission.count > 1 and index is None else {},
+        "counts": progress.counts()[0] if is_sweep else {},
+        "limit_time": attempt and views.limit_time(attempt),
         "owner": _owner(submission),
         "resources": submission.resources,
         "command": submission.command,

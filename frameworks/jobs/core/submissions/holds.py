@@ -2,8 +2,7 @@
 
 Whoever may control another person's work is an operator for that work. An operator holds work to
 protect the cluster or other users, which would be pointless if the owner could undo the hold. Such
-a hold therefore also covers the later runs of the submission's job, which `job start` and
-`job apply` can add.
+a hold therefore also covers the later runs of the submission's job, which `job apply` can add.
 """
 
 from __future__ import annotations

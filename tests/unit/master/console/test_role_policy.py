@@ -6,7 +6,7 @@ import json
 import pytest
 
 from master.api.operator.visibility import Visibility
-from master.console import changes
+from master.console.changes.table import Changes
 from master.console.pages import roles as role_pages
 from master.core.state.records import Device
 from mesos_py.cli.commands.resources import roles as commands
@@ -40,9 +40,9 @@ EVERY_FIELD = {
 async def submit(scene, role, fields, *, dry=False, caller=UNRESTRICTED, revision=None):
     rows = (await scene.page("roles", name=role))["rows"]
     revision = revision or (rows[0]["revision"] if rows else "none")
-    query = scene.query(change="set-policy", role=role, revision=revision, dry_run="true" * dry)
+    query = scene.query(change="set-policy", role=role, revision=revision, dry_run="true" * dry, request_id="r")
     query = dataclasses.replace(query, view=Visibility(caller))
-    return (await changes.change(query, json.dumps(fields).encode()))["lines"]
+    return (await Changes().handle(query, json.dumps(fields).encode()))["lines"]
 
 
 async def policy_on_page(scene, role, caller=UNRESTRICTED):

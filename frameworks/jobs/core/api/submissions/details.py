@@ -31,10 +31,12 @@ def details(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
     if submission is None or not queries.may_view(caller, submission.owner, submission.user):
         raise NotFound("submission", str(number))
     index = integer("index", "", 0, submission.count - 1) if "index" in query else None
-    offset = integer("offset", "0", 0, queries.MAX_NUMBER)
+    # A single index is always listed, whatever the filters and the offset.
+    only = 0 if submission.count == 1 else index
+    offset = integer("offset", "0", 0, queries.MAX_NUMBER) if only is None else 0
     limit = integer("limit", "50", 1, runs.MAX_ROWS)
     progress = Progress(s, submission)
-    found = _matching(progress, query) if index is None else [index]
+    found = _matching(progress, query) if only is None else [only]
     viewer = Viewer(s)
     view = viewer.submission(submission, None)
     rows = viewer.records(progress, found[offset : offset + limit])

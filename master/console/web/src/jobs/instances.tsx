@@ -61,16 +61,16 @@ const LOGS: Column<Instance> = {
   ),
 };
 
-export const Waits = ({ waits, ofRun }: { waits: Wait[]; ofRun?: boolean }) => (
-  <Card title={ofRun ? "Why it waits" : "Why instances wait"}>
+export const Waits = ({ waits }: { waits: Wait[] }) => (
+  <Card title="Why instances wait">
     <ul class="findings">
       {waits.map((wait) => (
         <li>
           {wait.count > 0 && (
             <strong>
-              {plural(wait.count, ofRun ? "task" : "instance")}
+              {plural(wait.count, "instance")}
               {wait.indices && ` (${wait.indices})`}
-              {!!wait.run && !ofRun && ` of run ${wait.run}`}:{" "}
+              {!!wait.run && ` of run ${wait.run}`}:{" "}
             </strong>
           )}
           {wait.reason}

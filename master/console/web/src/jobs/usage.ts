@@ -14,5 +14,5 @@ export const usageColumns = (rows: Usage[]): Column<Usage>[] =>
   FIGURES.filter(([, key]) => rows.some((row) => row[key] != null)).map(([title, key, format]) => ({
     title,
     class: "number",
-    cell: (row) => (row[key] == null ? "unknown" : format(row[key])),
+    cell: (row) => (row[key] == null ? "–" : format(row[key])),
   }));

@@ -11,6 +11,7 @@ import {
   NameLink,
   Search,
   Time,
+  TimeLeft,
 } from "../components/basics";
 import { PagedTable, Table, type Column } from "../components/table";
 import { amounts, number, plural, stateCounts } from "../format";
@@ -39,7 +40,8 @@ function Name({ row }: { row: Row }) {
   return <NameLink name={name} to={href("run", { number: row.number, index })} />;
 }
 
-function Progress({ row: { job, counts } }: { row: Row }) {
+function Progress({ row: { job, counts, limit_time } }: { row: Row }) {
+  if (limit_time) return <TimeLeft until={limit_time} />;
   if (!job) return <>{stateCounts(counts ?? {}) || "–"}</>;
   if (job.type !== "batch")
     return (

@@ -14,7 +14,6 @@ import {
 } from "../components/basics";
 import { amounts, period } from "../format";
 import { startText } from "../home/work";
-import { Waits } from "../jobs/instances";
 import { usageColumns } from "../jobs/usage";
 import type { Where } from "../logs/file";
 import { TaskDetails } from "../pages/task-details";
@@ -44,7 +43,7 @@ function WithTask(props: {
 
 const indexFacts = (row: Index): Fact[] => [
   ["Parameters", row.parameters && <Labels pairs={Object.entries(row.parameters)} />],
-  ["Host", row.hosts?.join(", ")],
+  ["Host", [...new Set(row.hosts)].join(", ")],
   ["Run time", row.start_time && <RunTime row={row} />],
   ["Exit code", row.exit_code ?? row.signal],
   ...usageColumns([row]).map((each): Fact => [each.title, each.cell(row)]),
@@ -87,6 +86,25 @@ function Overview({ run, only }: { run: Run; only?: Index }) {
   );
 }
 
+/** List why a run or some of its indices wait, beginning with the reason that the queue gives. */
+function Waits({ run }: { run: Run }) {
+  const reasons = run.waits.map(({ indices, count, reason }) =>
+    run.count > 1 && indices ? `${count > 1 ? "Indices" : "Index"} ${indices}: ${reason}` : reason,
+  );
+  const queued = run.queued?.reason;
+  if (queued && !run.waits.some((each) => each.reason === queued)) reasons.unshift(queued);
+  if (!reasons.length) return null;
+  return (
+    <Card title="Why it waits">
+      <ul class="findings">
+        {reasons.map((each) => (
+          <li>{each}</li>
+        ))}
+      </ul>
+    </Card>
+  );
+}
+
 function Members({ run }: { run: Run }) {
   const filter = { q: run.task_prefix };
   return (
@@ -119,7 +137,7 @@ function OneIndex({ run, only, record }: { run: Run; only: Index; record?: RunRe
       ) : (
         <>
           <Overview run={run} only={only} />
-          {run.waits.length > 0 && run.count === 1 && <Waits waits={run.waits} ofRun />}
+          {run.count === 1 && <Waits run={run} />}
           <Origin run={run} record={record} />
           {run.members && id && <Members run={run} />}
           {attempts.length > 0 && <Attempts attempts={attempts} />}
@@ -137,7 +155,7 @@ function OneIndex({ run, only, record }: { run: Run; only: Index; record?: RunRe
 const Sweep = ({ run, record }: { run: Run; record?: RunRecord }) => (
   <>
     <Overview run={run} />
-    {run.waits.length > 0 && <Waits waits={run.waits} ofRun />}
+    <Waits run={run} />
     <Origin run={run} record={record} />
     <Indices run={run} />
   </>

@@ -13,6 +13,8 @@ export interface Row {
   name: string;
   state: string;
   counts?: Record<string, number>;
+  /** When the time limit of a run or index expires. A whole sweep has none. */
+  limit_time?: number | null;
   owner: string;
   resources: Amounts;
   command?: string;
