@@ -509,18 +509,22 @@ class OperatorClient(leader_client.LeaderClient):
         """
         if deadline_s:
             self._require_waiting_drains()
-        call = pb.Call(type=pb.Call.DRAIN_AGENT)
-        call.drain_agent.agent_id.value = agent_id
-        call.drain_agent.mark_gone = mark_gone
-        if deadline_s == math.inf:
-            call.drain_agent.no_deadline = True
-        elif deadline_s is not None:
-            call.drain_agent.deadline.FromNanoseconds(_nanoseconds("deadline_s", deadline_s))
-        if max_grace_s is not None:
-            call.drain_agent.max_grace_period.FromNanoseconds(
-                _nanoseconds("max_grace_s", max_grace_s)
-            )
-        self.execute(call)
+        self.execute(drain_call(agent_id, deadline_s, max_grace_s, mark_gone=mark_gone))
+
+    def check_drain(
+        self, agent_id: str, *, deadline_s: float | None = None, mark_gone: bool = False
+    ) -> list[str]:
+        """Return the lines of `mesos-py drain --dry-run`, which say what a drain would do.
+
+        Without `deadline_s`, a drain that is under way keeps its deadline, and a new one has none.
+        """
+        self._require_waiting_drains()
+        call = pb.Call(type=pb.Call.CHECK_DRAIN)
+        call.check_drain.agent_id.value = agent_id
+        call.check_drain.mark_gone = mark_gone
+        if deadline_s is not None:
+            call.check_drain.deadline_seconds = deadline_s
+        return list(self.execute(call).check_drain.lines)
 
     def _require_waiting_drains(self) -> None:
         # An older master would accept the request, and kill batch tasks long before the deadline.
@@ -784,6 +788,22 @@ def advance(request: agent_pb2.ReadLogRequest, chunk: agent_pb2.LogChunk) -> boo
         request.length -= min(len(chunk.data), request.length)
         return request.length > 0
     return True
+
+
+def drain_call(
+    agent_id: str, deadline_s: float | None, max_grace_s: float | None, *, mark_gone: bool
+) -> pb.Call:
+    """Build the call of `OperatorClient.drain_agent`. Raises InvalidValue."""
+    call = pb.Call(type=pb.Call.DRAIN_AGENT)
+    call.drain_agent.agent_id.value = agent_id
+    call.drain_agent.mark_gone = mark_gone
+    if deadline_s == math.inf:
+        call.drain_agent.no_deadline = True
+    elif deadline_s is not None:
+        call.drain_agent.deadline.FromNanoseconds(_nanoseconds("deadline_s", deadline_s))
+    if max_grace_s is not None:
+        call.drain_agent.max_grace_period.FromNanoseconds(_nanoseconds("max_grace_s", max_grace_s))
+    return call
 
 
 def _nanoseconds(field: str, seconds: float) -> int:

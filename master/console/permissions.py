@@ -11,8 +11,6 @@ def of_cluster(caller: Caller) -> dict[str, bool]:
     may, may_all = caller.may, caller.may_all
     return {
         "deactivate": may(Action.DEACTIVATE_AGENTS),
-        "reactivate": may(Action.REACTIVATE_AGENTS),
-        "drain": may(Action.DRAIN_AGENTS) and may(Action.DEACTIVATE_AGENTS),
         "add_policy": may_all(Action.UPDATE_QUOTAS) or may_all(Action.UPDATE_WEIGHTS),
         "check_plan": may_all(Action.VIEW_ROLES, Action.GET_QUOTAS),
         "apply_plan": may_all(Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS),

@@ -15,6 +15,8 @@ from typing import Final
 from master.api.operator.lookups import find_task
 from master.console.paging import Query
 from master.core.agents.draining import require_record
+from master.core.queue import servers
+from master.core.state.machines import format_machine, key_of
 from master.core.state.records import Device, Framework, Task
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.policy import RolePolicy, policy_to_proto
@@ -42,6 +44,10 @@ def of_agent(deactivated: bool, drain: pb.DrainInfo | None) -> str:
     if drain is None:
         return _digest(deactivated, None)
     return _digest(deactivated, drain.config.SerializeToString(), drain.deadline.nanoseconds)
+
+
+def of_machine(machine: pb.MachineInfo) -> str:
+    return _digest(machine.SerializeToString())
 
 
 def of_device(device: Device) -> str:
@@ -81,6 +87,12 @@ def _agent(query: Query, call: op.Call) -> tuple[str, str]:
     return f"Agent {record.info.hostname}", of_agent(record.deactivated, drain)
 
 
+def _machine(query: Query, call: op.Call) -> tuple[str, str]:
+    named = call.stop_maintenance.machines[0]
+    machine = query.cluster.latest_machines.get(key_of("machines", named))
+    return f"The maintenance of {format_machine(named)}", of_machine(machine) if machine else ""
+
+
 def _device(query: Query, call: op.Call) -> tuple[str, str]:
     hold = getattr(call, op.Call.Type.Name(call.type).lower())
     agent = query.cluster.agents.get(hold.agent_id.value)
@@ -107,6 +119,7 @@ SUBJECTS: Final[dict[int, Callable[[Query, op.Call], tuple[str, str]]]] = {
     op.Call.DRAIN_AGENT: _agent,
     op.Call.DEACTIVATE_AGENT: _agent,
     op.Call.REACTIVATE_AGENT: _agent,
+    op.Call.STOP_MAINTENANCE: _machine,
     op.Call.DEACTIVATE_DEVICE: _device,
     op.Call.REACTIVATE_DEVICE: _device,
     op.Call.UPDATE_ROLES: _role,
@@ -119,6 +132,12 @@ def require_seen(query: Query, call: op.Call) -> None:
         # A resource plan needs no revision token, because APPLY_PLAN checks `if_version` itself.
         if not call.apply_plan.HasField("if_version"):
             raise InvalidValue("apply_plan.if_version", "", "is missing")
+        return
+    if call.type == op.Call.MARK_AGENT_GONE:
+        # Pages offer this only for an agent that is out of contact, so it needs no revision.
+        server = servers.find(query.cluster, call.mark_agent_gone.agent_id.value)
+        if server.state not in servers.OUT_OF_CONTACT:
+            raise Conflict(f"Agent {server.hostname} is no longer out of contact.")
         return
     seen = query.required("revision")
     name, latest = SUBJECTS[call.type](query, call)

@@ -30,6 +30,7 @@ from master.console.pages import (
     frameworks,
     home,
     jobs,
+    outages,
     reservations,
     roles,
     sandbox,
@@ -60,6 +61,7 @@ LEADER_HEADER: Final = "X-Mesos-Leader"
 _HEADERS: Final = {**assets.HEADERS, "Cache-Control": "no-store", "X-Mesos-Console": "1"}
 PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "home": home.home,
+    "outages": outages.outages,
     "agents": agents.agents,
     "agent": agents.agent,
     "heat-map": agents.heat_map,

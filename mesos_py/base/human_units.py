@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 
 def format_duration(seconds: float) -> str:
     """Format a duration in at most two units: "1.5 s", "2 min 5 s" or "1 h 30 min"."""
@@ -12,6 +14,12 @@ def format_duration(seconds: float) -> str:
     if hours:
         return f"{hours} h {minutes} min"
     return f"{minutes} min {rest} s" if minutes else f"{rest} s"
+
+
+def span(seconds: float) -> str:
+    """Format a duration, without a second unit that is zero."""
+    text = format_duration(max(0, math.ceil(seconds)))
+    return text.removesuffix(" 0 s").removesuffix(" 0 min").replace(".0 s", " s")
 
 
 def format_size(size_bytes: int) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 
+from mesos_py.base.human_units import span
 from mesos_py.cli import output, queue_text
 from mesos_py.cli.output import Column, Row
 from mesos_py.errors import shortened
@@ -17,7 +18,7 @@ def model(gpu: Row) -> str:
 
 
 def summary(queue: Row) -> Iterator[str]:
-    """Yield lines on the free GPUs by model, the unused GPUs, and GPU hosts that take no work."""
+    """Yield lines on the free GPUs by model, and on the unused GPUs."""
     free = Counter(model(each) for each in queue["gpus"] if each["state"] == "free")
     if any(free):
         yield "Free GPUs: " + ", ".join(f"{n} x {name or 'unknown'}" for name, n in free.items())
@@ -27,15 +28,6 @@ def summary(queue: Row) -> Iterator[str]:
     if unused:
         counts = ", ".join(f"{count} {state}" for state, count in unused.items())
         yield f"Unused GPUs: {counts}; see `mesos-py queue --gpus`"
-    # A reason that is not the device's own problem applies to the whole agent.
-    closed = {
-        g["host"]: g["reason"] for g in queue["gpus"] if g["reason"] != g["device"]["problem"]
-    }
-    if closed:
-        from mesos_py.base.local_hosts import agent_name
-
-        hosts = ", ".join(f"{agent_name(host)} ({reason})" for host, reason in closed.items())
-        yield f"Not in the total: {shortened(hosts, 200)}"
 
 
 def use(entry: Row) -> str:
@@ -52,9 +44,9 @@ def status(gpu: Row, now_s: float) -> str:
     """Say whether a GPU is free, and if it does no work, why."""
     text: str = gpu["state"]
     if idle := gpu["idle"]:
-        text += f" for {queue_text.span(now_s - idle['since_time'])}"
+        text += f" for {span(now_s - idle['since_time'])}"
         if (at_s := idle["reclaim_time"]) is not None:
-            text += ", reclaimable" + f" in {queue_text.span(at_s - now_s)}" * (at_s > now_s)
+            text += ", reclaimable" + f" in {span(at_s - now_s)}" * (at_s > now_s)
     if gpu["reason"]:
         text += f"{'' if gpu['state'] == 'withheld' else ', then withheld'}: {gpu['reason']}"
     return text

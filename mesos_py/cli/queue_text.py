@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from mesos_py.base.human_units import format_duration
+from mesos_py.base.human_units import span
 from mesos_py.cli.output import Row, printable
 from mesos_py.model.run_states import QUEUED, RunState
 from mesos_py.resources.scalars import MILLI
@@ -33,12 +32,6 @@ def resources(amounts: Mapping[str, float]) -> str:
     return scalars_in_words({name: round(value * MILLI) for name, value in amounts.items()})
 
 
-def span(seconds: float) -> str:
-    """Format a duration, without a second unit that is zero."""
-    text = format_duration(max(0, math.ceil(seconds)))
-    return text.removesuffix(" 0 s").removesuffix(" 0 min").replace(".0 s", " s")
-
-
 def local_time(unix_s: float) -> str:
     """Format a Unix time in the local time zone."""
     return f"{datetime.fromtimestamp(unix_s).astimezone():%Y-%m-%d %H:%M %Z}"
@@ -51,9 +44,14 @@ def title(entry: Row) -> str:
 
 
 def time_left(entry: Row, now_s: float) -> str:
-    """Format the time until running work ends, or the time limit of waiting work."""
+    """Format the time until running work ends, or the time limit of waiting work.
+
+    If the tasks end at different times, the result is a range such as "10 min to 3 h".
+    """
     left_s = entry["time_limit"] if entry["end_time"] is None else entry["end_time"] - now_s
-    return ("service" if entry["service"] else "no limit") if left_s is None else span(left_s)
+    last = ("service" if entry["service"] else "no limit") if left_s is None else span(left_s)
+    first = last if entry["first_end_time"] is None else span(entry["first_end_time"] - now_s)
+    return last if first == last else f"{first} to {last}"
 
 
 def outlook(entry: Row, now_s: float) -> str:
@@ -72,8 +70,8 @@ def answer(queue: Row, position: int) -> list[str]:
     entry, now_s = queue["entries"][position], queue["time"]
     text = outlook(entry, now_s)
     if entry["run_state"] == RunState.RUNNING:
-        end_s = entry["end_time"]
-        text = f"running, {'no time limit' if end_s is None else span(end_s - now_s) + ' left'}"
+        has_limit = entry["end_time"] or entry["first_end_time"]
+        text = f"running, {f'{time_left(entry, now_s)} left' if has_limit else 'no time limit'}"
     elif entry["run_state"] not in QUEUED:
         text = ": ".join(filter(None, (entry["run_state"], text)))
     tasks = f", {entry['tasks']} tasks" * (entry["tasks"] > 1)
@@ -104,3 +102,20 @@ def idle_bookings(queue: Row) -> list[str]:
         for entry in queue["entries"]
         if (idle := entry["idle"])
     ]
+
+
+def outages(queue: Row) -> Iterator[str]:
+    """Yield lines on the servers that are out of service, their work, and what ends the wait."""
+    for outage in queue["outages"]:
+        size = f" ({resources(outage['resources'])})" if outage["resources"] else ""
+        yield f"Out of service: {outage['host']}{size}, {outage['state']}. {outage['reason']}"
+        named = [f"{title(each)} ({each['run_state']})" for each in outage["entries"]]
+        if more := outage["unlisted_entries"]:
+            named.append(f"and {more} more")
+        if named:
+            yield f"  Affected work: {', '.join(named)}"
+        for each in outage["remedies"]:
+            who = "You" if each["allowed"] else "An operator"
+            yield f"  {who} can {each['description']}: {each['command']}"
+    if more := queue["unlisted_outages"]:
+        yield f"Out of service: {more} more; see `mesos-py agents`"

@@ -22,7 +22,11 @@ class QueuedJob(NamedTuple):
         start_s: The Unix time before which the job must not start.
         task_ids: The launched tasks, or None if the state is held or waiting.
         absent_agent: The ID of an agent that `reason` names, if the tasks are out of contact.
-        end_s: The Unix time at which the last of the tasks that are out of contact times out.
+        ends_s: The Unix times at which the first and the last task that is out of contact time out.
+        servers: By agent ID or host name, how many of the tasks are on that server and out of
+            contact, or wait for the volumes or outputs that it holds.
+        hosts: The pattern of `require.hostname`, for waiting tasks.
+        gpu_model: The GPU model that waiting tasks require.
     """
 
     job: str
@@ -42,4 +46,7 @@ class QueuedJob(NamedTuple):
     start_s: float | None = None
     task_ids: list[str] | None = None
     absent_agent: str = ""
-    end_s: float | None = None
+    ends_s: list[float] | None = None
+    servers: dict[str, int] | None = None
+    hosts: str = ""
+    gpu_model: str = ""

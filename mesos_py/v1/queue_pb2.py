@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from mesos_py.v1 import types_pb2 as mesos__py_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17mesos_py/v1/queue.proto\x12\x11mesos_py.v1.queue\x1a\x17mesos_py/v1/types.proto\"\xc3\x04\n\x05\x45ntry\x12\r\n\x05state\x18\x01 \x01(\t\x12\x13\n\x06number\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\r\n\x05tasks\x18\x05 \x01(\r\x12:\n\tresources\x18\x06 \x03(\x0b\x32\'.mesos_py.v1.queue.Entry.ResourcesEntry\x12\x0f\n\x07service\x18\x07 \x01(\x08\x12\x15\n\x08\x65nd_time\x18\x08 \x01(\x01H\x01\x88\x01\x01\x12\x17\n\ntime_limit\x18\t \x01(\x01H\x02\x88\x01\x01\x12\x17\n\nstart_time\x18\n \x01(\x01H\x03\x88\x01\x01\x12\x18\n\x10start_is_certain\x18\x0b \x01(\x08\x12\x0e\n\x06reason\x18\x0c \x01(\t\x12%\n\x04idle\x18\r \x01(\x0b\x32\x17.mesos_py.v1.queue.Idle\x12\x19\n\x0c\x66ramework_id\x18\x0e \x01(\tH\x04\x88\x01\x01\x12\x10\n\x03job\x18\x0f \x01(\tH\x05\x88\x01\x01\x12\x1c\n\x0fgpu_utilization\x18\x10 \x01(\x01H\x06\x88\x01\x01\x12\x11\n\tidle_gpus\x18\x11 \x01(\r\x12\x11\n\trun_state\x18\x12 \x01(\t\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\t\n\x07_numberB\x0b\n\t_end_timeB\r\n\x0b_time_limitB\r\n\x0b_start_timeB\x0f\n\r_framework_idB\x06\n\x04_jobB\x12\n\x10_gpu_utilization\"\xdf\x01\n\x03Gpu\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12(\n\x06\x64\x65vice\x18\x03 \x01(\x0b\x32\x18.mesos_py.v1.AgentDevice\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12(\n\x06holder\x18\x06 \x01(\x0b\x32\x18.mesos_py.v1.queue.Entry\x12\x14\n\x07task_id\x18\x07 \x01(\tH\x00\x88\x01\x01\x12#\n\x04idle\x18\x08 \x01(\x0b\x32\x15.mesos_py.v1.IdleGpusB\n\n\x08_task_id\"\x9a\x01\n\x04Idle\x12\x39\n\tresources\x18\x01 \x03(\x0b\x32&.mesos_py.v1.queue.Idle.ResourcesEntry\x12\x12\n\nsince_time\x18\x02 \x01(\x01\x12\x11\n\twaits_for\x18\x03 \x03(\t\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\x95\x02\n\x07\x42locked\x12\x11\n\x04user\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x12\n\nsince_time\x18\x02 \x01(\x01\x12\x13\n\x06holder\x18\x03 \x01(\tH\x01\x88\x01\x01\x12\x11\n\x04role\x18\x04 \x01(\tH\x02\x88\x01\x01\x12\x10\n\x08resource\x18\x05 \x01(\t\x12\x0c\n\x04held\x18\x06 \x01(\x01\x12\r\n\x05share\x18\x07 \x01(\x01\x12=\n\nuser_limit\x18\x08 \x03(\x0b\x32).mesos_py.v1.queue.Blocked.UserLimitEntry\x1a\x30\n\x0eUserLimitEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\x07\n\x05_userB\t\n\x07_holderB\x07\n\x05_role\"\xf6\x01\n\x06Period\x12\x11\n\x04name\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x11\n\x04role\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nstart_time\x18\x03 \x01(\x01\x12\x15\n\x08\x65nd_time\x18\x04 \x01(\x01H\x02\x88\x01\x01\x12\r\n\x05hosts\x18\x05 \x03(\t\x12;\n\tresources\x18\x06 \x03(\x0b\x32(.mesos_py.v1.queue.Period.ResourcesEntry\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\x07\n\x05_nameB\x07\n\x05_roleB\x0b\n\t_end_time\"\x9f\x04\n\x05Queue\x12\x0c\n\x04time\x18\x01 \x01(\x01\x12)\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x18.mesos_py.v1.queue.Entry\x12\x30\n\x04\x66ree\x18\x03 \x03(\x0b\x32\".mesos_py.v1.queue.Queue.FreeEntry\x12\x32\n\x05total\x18\x04 \x03(\x0b\x32#.mesos_py.v1.queue.Queue.TotalEntry\x12\x34\n\x06shares\x18\x05 \x03(\x0b\x32$.mesos_py.v1.queue.Queue.SharesEntry\x12+\n\x08\x63\x61lendar\x18\x06 \x03(\x0b\x32\x19.mesos_py.v1.queue.Period\x12\x12\n\nrestricted\x18\x07 \x01(\x08\x12\x0c\n\x04gaps\x18\x08 \x03(\t\x12$\n\x04gpus\x18\t \x03(\x0b\x32\x16.mesos_py.v1.queue.Gpu\x12\x15\n\runlisted_gpus\x18\n \x01(\r\x12+\n\x07\x62locked\x18\x0b \x03(\x0b\x32\x1a.mesos_py.v1.queue.Blocked\x1a+\n\tFreeEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x1a,\n\nTotalEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x1a-\n\x0bSharesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"x\n\tExtension\x12.\n\x0c\x66ramework_id\x18\x01 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12$\n\x07task_id\x18\x02 \x01(\x0b\x32\x13.mesos_py.v1.TaskID\x12\x15\n\rlimit_seconds\x18\x03 \x01(\x01\"H\n\nExtensions\x12+\n\x05tasks\x18\x01 \x03(\x0b\x32\x1c.mesos_py.v1.queue.Extension\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17mesos_py/v1/queue.proto\x12\x11mesos_py.v1.queue\x1a\x17mesos_py/v1/types.proto\"\xf3\x04\n\x05\x45ntry\x12\r\n\x05state\x18\x01 \x01(\t\x12\x13\n\x06number\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\r\n\x05tasks\x18\x05 \x01(\r\x12:\n\tresources\x18\x06 \x03(\x0b\x32\'.mesos_py.v1.queue.Entry.ResourcesEntry\x12\x0f\n\x07service\x18\x07 \x01(\x08\x12\x15\n\x08\x65nd_time\x18\x08 \x01(\x01H\x01\x88\x01\x01\x12\x17\n\ntime_limit\x18\t \x01(\x01H\x02\x88\x01\x01\x12\x17\n\nstart_time\x18\n \x01(\x01H\x03\x88\x01\x01\x12\x18\n\x10start_is_certain\x18\x0b \x01(\x08\x12\x0e\n\x06reason\x18\x0c \x01(\t\x12%\n\x04idle\x18\r \x01(\x0b\x32\x17.mesos_py.v1.queue.Idle\x12\x19\n\x0c\x66ramework_id\x18\x0e \x01(\tH\x04\x88\x01\x01\x12\x10\n\x03job\x18\x0f \x01(\tH\x05\x88\x01\x01\x12\x1c\n\x0fgpu_utilization\x18\x10 \x01(\x01H\x06\x88\x01\x01\x12\x11\n\tidle_gpus\x18\x11 \x01(\r\x12\x11\n\trun_state\x18\x12 \x01(\t\x12\x1b\n\x0e\x66irst_end_time\x18\x13 \x01(\x01H\x07\x88\x01\x01\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\t\n\x07_numberB\x0b\n\t_end_timeB\r\n\x0b_time_limitB\r\n\x0b_start_timeB\x0f\n\r_framework_idB\x06\n\x04_jobB\x12\n\x10_gpu_utilizationB\x11\n\x0f_first_end_time\"\xba\x02\n\x06Outage\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x15\n\x08\x61gent_id\x18\x02 \x01(\tH\x00\x88\x01\x01\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12;\n\tresources\x18\x05 \x03(\x0b\x32(.mesos_py.v1.queue.Outage.ResourcesEntry\x12)\n\x07\x65ntries\x18\x06 \x03(\x0b\x32\x18.mesos_py.v1.queue.Entry\x12\x18\n\x10unlisted_entries\x18\x07 \x01(\r\x12+\n\x08remedies\x18\x08 \x03(\x0b\x32\x19.mesos_py.v1.queue.Remedy\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\x0b\n\t_agent_id\"O\n\x06Remedy\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\t\x12\x0f\n\x07\x61llowed\x18\x04 \x01(\x08\"\xdf\x01\n\x03Gpu\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x02 \x01(\t\x12(\n\x06\x64\x65vice\x18\x03 \x01(\x0b\x32\x18.mesos_py.v1.AgentDevice\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12(\n\x06holder\x18\x06 \x01(\x0b\x32\x18.mesos_py.v1.queue.Entry\x12\x14\n\x07task_id\x18\x07 \x01(\tH\x00\x88\x01\x01\x12#\n\x04idle\x18\x08 \x01(\x0b\x32\x15.mesos_py.v1.IdleGpusB\n\n\x08_task_id\"\x9a\x01\n\x04Idle\x12\x39\n\tresources\x18\x01 \x03(\x0b\x32&.mesos_py.v1.queue.Idle.ResourcesEntry\x12\x12\n\nsince_time\x18\x02 \x01(\x01\x12\x11\n\twaits_for\x18\x03 \x03(\t\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\x95\x02\n\x07\x42locked\x12\x11\n\x04user\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x12\n\nsince_time\x18\x02 \x01(\x01\x12\x13\n\x06holder\x18\x03 \x01(\tH\x01\x88\x01\x01\x12\x11\n\x04role\x18\x04 \x01(\tH\x02\x88\x01\x01\x12\x10\n\x08resource\x18\x05 \x01(\t\x12\x0c\n\x04held\x18\x06 \x01(\x01\x12\r\n\x05share\x18\x07 \x01(\x01\x12=\n\nuser_limit\x18\x08 \x03(\x0b\x32).mesos_py.v1.queue.Blocked.UserLimitEntry\x1a\x30\n\x0eUserLimitEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\x07\n\x05_userB\t\n\x07_holderB\x07\n\x05_role\"\xf6\x01\n\x06Period\x12\x11\n\x04name\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x11\n\x04role\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x12\n\nstart_time\x18\x03 \x01(\x01\x12\x15\n\x08\x65nd_time\x18\x04 \x01(\x01H\x02\x88\x01\x01\x12\r\n\x05hosts\x18\x05 \x03(\t\x12;\n\tresources\x18\x06 \x03(\x0b\x32(.mesos_py.v1.queue.Period.ResourcesEntry\x1a\x30\n\x0eResourcesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x42\x07\n\x05_nameB\x07\n\x05_roleB\x0b\n\t_end_time\"\xe5\x04\n\x05Queue\x12\x0c\n\x04time\x18\x01 \x01(\x01\x12)\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x18.mesos_py.v1.queue.Entry\x12\x30\n\x04\x66ree\x18\x03 \x03(\x0b\x32\".mesos_py.v1.queue.Queue.FreeEntry\x12\x32\n\x05total\x18\x04 \x03(\x0b\x32#.mesos_py.v1.queue.Queue.TotalEntry\x12\x34\n\x06shares\x18\x05 \x03(\x0b\x32$.mesos_py.v1.queue.Queue.SharesEntry\x12+\n\x08\x63\x61lendar\x18\x06 \x03(\x0b\x32\x19.mesos_py.v1.queue.Period\x12\x12\n\nrestricted\x18\x07 \x01(\x08\x12\x0c\n\x04gaps\x18\x08 \x03(\t\x12$\n\x04gpus\x18\t \x03(\x0b\x32\x16.mesos_py.v1.queue.Gpu\x12\x15\n\runlisted_gpus\x18\n \x01(\r\x12+\n\x07\x62locked\x18\x0b \x03(\x0b\x32\x1a.mesos_py.v1.queue.Blocked\x12*\n\x07outages\x18\x0c \x03(\x0b\x32\x19.mesos_py.v1.queue.Outage\x12\x18\n\x10unlisted_outages\x18\r \x01(\r\x1a+\n\tFreeEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x1a,\n\nTotalEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\x1a-\n\x0bSharesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"x\n\tExtension\x12.\n\x0c\x66ramework_id\x18\x01 \x01(\x0b\x32\x18.mesos_py.v1.FrameworkID\x12$\n\x07task_id\x18\x02 \x01(\x0b\x32\x13.mesos_py.v1.TaskID\x12\x15\n\rlimit_seconds\x18\x03 \x01(\x01\"H\n\nExtensions\x12+\n\x05tasks\x18\x01 \x03(\x0b\x32\x1c.mesos_py.v1.queue.Extension\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,6 +34,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ENTRY_RESOURCESENTRY']._loaded_options = None
   _globals['_ENTRY_RESOURCESENTRY']._serialized_options = b'8\001'
+  _globals['_OUTAGE_RESOURCESENTRY']._loaded_options = None
+  _globals['_OUTAGE_RESOURCESENTRY']._serialized_options = b'8\001'
   _globals['_IDLE_RESOURCESENTRY']._loaded_options = None
   _globals['_IDLE_RESOURCESENTRY']._serialized_options = b'8\001'
   _globals['_BLOCKED_USERLIMITENTRY']._loaded_options = None
@@ -47,33 +49,39 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_QUEUE_SHARESENTRY']._loaded_options = None
   _globals['_QUEUE_SHARESENTRY']._serialized_options = b'8\001'
   _globals['_ENTRY']._serialized_start=72
-  _globals['_ENTRY']._serialized_end=651
-  _globals['_ENTRY_RESOURCESENTRY']._serialized_start=504
-  _globals['_ENTRY_RESOURCESENTRY']._serialized_end=552
-  _globals['_GPU']._serialized_start=654
-  _globals['_GPU']._serialized_end=877
-  _globals['_IDLE']._serialized_start=880
-  _globals['_IDLE']._serialized_end=1034
-  _globals['_IDLE_RESOURCESENTRY']._serialized_start=504
-  _globals['_IDLE_RESOURCESENTRY']._serialized_end=552
-  _globals['_BLOCKED']._serialized_start=1037
-  _globals['_BLOCKED']._serialized_end=1314
-  _globals['_BLOCKED_USERLIMITENTRY']._serialized_start=1237
-  _globals['_BLOCKED_USERLIMITENTRY']._serialized_end=1285
-  _globals['_PERIOD']._serialized_start=1317
-  _globals['_PERIOD']._serialized_end=1563
-  _globals['_PERIOD_RESOURCESENTRY']._serialized_start=504
-  _globals['_PERIOD_RESOURCESENTRY']._serialized_end=552
-  _globals['_QUEUE']._serialized_start=1566
-  _globals['_QUEUE']._serialized_end=2109
-  _globals['_QUEUE_FREEENTRY']._serialized_start=1973
-  _globals['_QUEUE_FREEENTRY']._serialized_end=2016
-  _globals['_QUEUE_TOTALENTRY']._serialized_start=2018
-  _globals['_QUEUE_TOTALENTRY']._serialized_end=2062
-  _globals['_QUEUE_SHARESENTRY']._serialized_start=2064
-  _globals['_QUEUE_SHARESENTRY']._serialized_end=2109
-  _globals['_EXTENSION']._serialized_start=2111
-  _globals['_EXTENSION']._serialized_end=2231
-  _globals['_EXTENSIONS']._serialized_start=2233
-  _globals['_EXTENSIONS']._serialized_end=2305
+  _globals['_ENTRY']._serialized_end=699
+  _globals['_ENTRY_RESOURCESENTRY']._serialized_start=533
+  _globals['_ENTRY_RESOURCESENTRY']._serialized_end=581
+  _globals['_OUTAGE']._serialized_start=702
+  _globals['_OUTAGE']._serialized_end=1016
+  _globals['_OUTAGE_RESOURCESENTRY']._serialized_start=533
+  _globals['_OUTAGE_RESOURCESENTRY']._serialized_end=581
+  _globals['_REMEDY']._serialized_start=1018
+  _globals['_REMEDY']._serialized_end=1097
+  _globals['_GPU']._serialized_start=1100
+  _globals['_GPU']._serialized_end=1323
+  _globals['_IDLE']._serialized_start=1326
+  _globals['_IDLE']._serialized_end=1480
+  _globals['_IDLE_RESOURCESENTRY']._serialized_start=533
+  _globals['_IDLE_RESOURCESENTRY']._serialized_end=581
+  _globals['_BLOCKED']._serialized_start=1483
+  _globals['_BLOCKED']._serialized_end=1760
+  _globals['_BLOCKED_USERLIMITENTRY']._serialized_start=1683
+  _globals['_BLOCKED_USERLIMITENTRY']._serialized_end=1731
+  _globals['_PERIOD']._serialized_start=1763
+  _globals['_PERIOD']._serialized_end=2009
+  _globals['_PERIOD_RESOURCESENTRY']._serialized_start=533
+  _globals['_PERIOD_RESOURCESENTRY']._serialized_end=581
+  _globals['_QUEUE']._serialized_start=2012
+  _globals['_QUEUE']._serialized_end=2625
+  _globals['_QUEUE_FREEENTRY']._serialized_start=2489
+  _globals['_QUEUE_FREEENTRY']._serialized_end=2532
+  _globals['_QUEUE_TOTALENTRY']._serialized_start=2534
+  _globals['_QUEUE_TOTALENTRY']._serialized_end=2578
+  _globals['_QUEUE_SHARESENTRY']._serialized_start=2580
+  _globals['_QUEUE_SHARESENTRY']._serialized_end=2625
+  _globals['_EXTENSION']._serialized_start=2627
+  _globals['_EXTENSION']._serialized_end=2747
+  _globals['_EXTENSIONS']._serialized_start=2749
+  _globals['_EXTENSIONS']._serialized_end=2821
 # @@protoc_insertion_point(module_scope)

@@ -63,6 +63,7 @@ class Entry(_message.Message):
     GPU_UTILIZATION_FIELD_NUMBER: _builtins.int
     IDLE_GPUS_FIELD_NUMBER: _builtins.int
     RUN_STATE_FIELD_NUMBER: _builtins.int
+    FIRST_END_TIME_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """Derived from `run_state`: "running", "waiting", "held", "deferred" or "blocked"."""
     number: _builtins.int
@@ -87,6 +88,8 @@ class Entry(_message.Message):
     idle_gpus: _builtins.int
     run_state: _builtins.str
     """"held", "waiting", "starting", "running", "out of contact" or "stopping"."""
+    first_end_time: _builtins.float
+    """When the first task reaches its time limit, if that is a minute or more before the last task."""
     @_builtins.property
     def resources(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
         """The scalars of all these tasks together."""
@@ -116,13 +119,16 @@ class Entry(_message.Message):
         gpu_utilization: _builtins.float | None = ...,
         idle_gpus: _builtins.int = ...,
         run_state: _builtins.str = ...,
+        first_end_time: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "job", b"job", "number", b"number", "start_time", b"start_time", "time_limit", b"time_limit"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_first_end_time", b"_first_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "first_end_time", b"first_end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "job", b"job", "number", b"number", "start_time", b"start_time", "time_limit", b"time_limit"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "idle_gpus", b"idle_gpus", "job", b"job", "name", b"name", "number", b"number", "reason", b"reason", "resources", b"resources", "run_state", b"run_state", "service", b"service", "start_is_certain", b"start_is_certain", "start_time", b"start_time", "state", b"state", "tasks", b"tasks", "time_limit", b"time_limit", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_time", b"_end_time", "_first_end_time", b"_first_end_time", "_framework_id", b"_framework_id", "_gpu_utilization", b"_gpu_utilization", "_job", b"_job", "_number", b"_number", "_start_time", b"_start_time", "_time_limit", b"_time_limit", "end_time", b"end_time", "first_end_time", b"first_end_time", "framework_id", b"framework_id", "gpu_utilization", b"gpu_utilization", "idle", b"idle", "idle_gpus", b"idle_gpus", "job", b"job", "name", b"name", "number", b"number", "reason", b"reason", "resources", b"resources", "run_state", b"run_state", "service", b"service", "start_is_certain", b"start_is_certain", "start_time", b"start_time", "state", b"state", "tasks", b"tasks", "time_limit", b"time_limit", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_time: _TypeAlias = _typing.Literal["end_time"]  # noqa: Y015
     _WhichOneofArgType__end_time: _TypeAlias = _typing.Literal["_end_time", b"_end_time"]  # noqa: Y015
+    _WhichOneofReturnType__first_end_time: _TypeAlias = _typing.Literal["first_end_time"]  # noqa: Y015
+    _WhichOneofArgType__first_end_time: _TypeAlias = _typing.Literal["_first_end_time", b"_first_end_time"]  # noqa: Y015
     _WhichOneofReturnType__framework_id: _TypeAlias = _typing.Literal["framework_id"]  # noqa: Y015
     _WhichOneofArgType__framework_id: _TypeAlias = _typing.Literal["_framework_id", b"_framework_id"]  # noqa: Y015
     _WhichOneofReturnType__gpu_utilization: _TypeAlias = _typing.Literal["gpu_utilization"]  # noqa: Y015
@@ -138,6 +144,8 @@ class Entry(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__end_time) -> _WhichOneofReturnType__end_time | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__first_end_time) -> _WhichOneofReturnType__first_end_time | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__framework_id) -> _WhichOneofReturnType__framework_id | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gpu_utilization) -> _WhichOneofReturnType__gpu_utilization | None: ...
@@ -151,6 +159,117 @@ class Entry(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__time_limit) -> _WhichOneofReturnType__time_limit | None: ...
 
 Global___Entry: _TypeAlias = Entry  # noqa: Y015
+
+@_typing.final
+class Outage(_message.Message):
+    """A server that is out of service."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ResourcesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.float
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HOST_FIELD_NUMBER: _builtins.int
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    RESOURCES_FIELD_NUMBER: _builtins.int
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    UNLISTED_ENTRIES_FIELD_NUMBER: _builtins.int
+    REMEDIES_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    agent_id: _builtins.str
+    """Unset for a machine that is down and had no agent."""
+    state: _builtins.str
+    """"expected" (not re-registered since a restart of the master), "disconnected", "unreachable",
+    "draining", "drained", "deactivated", "unhealthy" or "down" (for maintenance).
+    """
+    reason: _builtins.str
+    """Sentences that say what is wrong, and what happens if nobody acts."""
+    unlisted_entries: _builtins.int
+    @_builtins.property
+    def resources(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
+        """The scalars that the cluster lacks."""
+
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___Entry]:
+        """The work that is on the server or waits for it, as far as the caller may see it. An entry counts
+        only the tasks concerned. `unlisted_entries` counts the entries beyond the first 20.
+        """
+
+    @_builtins.property
+    def remedies(self) -> _containers.RepeatedCompositeFieldContainer[Global___Remedy]: ...
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        agent_id: _builtins.str | None = ...,
+        state: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        resources: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        entries: _abc.Iterable[Global___Entry] | None = ...,
+        unlisted_entries: _builtins.int = ...,
+        remedies: _abc.Iterable[Global___Remedy] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_agent_id", b"_agent_id", "agent_id", b"agent_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_agent_id", b"_agent_id", "agent_id", b"agent_id", "entries", b"entries", "host", b"host", "reason", b"reason", "remedies", b"remedies", "resources", b"resources", "state", b"state", "unlisted_entries", b"unlisted_entries"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__agent_id: _TypeAlias = _typing.Literal["agent_id"]  # noqa: Y015
+    _WhichOneofArgType__agent_id: _TypeAlias = _typing.Literal["_agent_id", b"_agent_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__agent_id) -> _WhichOneofReturnType__agent_id | None: ...
+
+Global___Outage: _TypeAlias = Outage  # noqa: Y015
+
+@_typing.final
+class Remedy(_message.Message):
+    """An action that ends an outage."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    ALLOWED_FIELD_NUMBER: _builtins.int
+    action: _builtins.str
+    """"reactivate", "gone" or "end-maintenance"."""
+    description: _builtins.str
+    """What an operator can do, such as "end the maintenance", and the command that does it."""
+    command: _builtins.str
+    allowed: _builtins.bool
+    """Whether the caller has the permission."""
+    def __init__(
+        self,
+        *,
+        action: _builtins.str = ...,
+        description: _builtins.str = ...,
+        command: _builtins.str = ...,
+        allowed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "allowed", b"allowed", "command", b"command", "description", b"description"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Remedy: _TypeAlias = Remedy  # noqa: Y015
 
 @_typing.final
 class Gpu(_message.Message):
@@ -481,10 +600,13 @@ class Queue(_message.Message):
     GPUS_FIELD_NUMBER: _builtins.int
     UNLISTED_GPUS_FIELD_NUMBER: _builtins.int
     BLOCKED_FIELD_NUMBER: _builtins.int
+    OUTAGES_FIELD_NUMBER: _builtins.int
+    UNLISTED_OUTAGES_FIELD_NUMBER: _builtins.int
     time: _builtins.float
     restricted: _builtins.bool
     """Whether the policy keeps the caller from seeing the work of some users."""
     unlisted_gpus: _builtins.int
+    unlisted_outages: _builtins.int
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___Entry]:
         """Work that has tasks, then waiting work in the order in which it is served, and then the rest."""
@@ -511,6 +633,10 @@ class Queue(_message.Message):
 
     @_builtins.property
     def blocked(self) -> _containers.RepeatedCompositeFieldContainer[Global___Blocked]: ...
+    @_builtins.property
+    def outages(self) -> _containers.RepeatedCompositeFieldContainer[Global___Outage]:
+        """Servers with tasks come first. `unlisted_outages` counts the servers beyond the first 50."""
+
     def __init__(
         self,
         *,
@@ -525,10 +651,12 @@ class Queue(_message.Message):
         gpus: _abc.Iterable[Global___Gpu] | None = ...,
         unlisted_gpus: _builtins.int = ...,
         blocked: _abc.Iterable[Global___Blocked] | None = ...,
+        outages: _abc.Iterable[Global___Outage] | None = ...,
+        unlisted_outages: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "calendar", b"calendar", "entries", b"entries", "free", b"free", "gaps", b"gaps", "gpus", b"gpus", "restricted", b"restricted", "shares", b"shares", "time", b"time", "total", b"total", "unlisted_gpus", b"unlisted_gpus"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "calendar", b"calendar", "entries", b"entries", "free", b"free", "gaps", b"gaps", "gpus", b"gpus", "outages", b"outages", "restricted", b"restricted", "shares", b"shares", "time", b"time", "total", b"total", "unlisted_gpus", b"unlisted_gpus", "unlisted_outages", b"unlisted_outages"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -498,19 +498,25 @@ class Maintenance(_message.Message):
 
     SCHEDULE_FIELD_NUMBER: _builtins.int
     MACHINES_FIELD_NUMBER: _builtins.int
+    DOWN_AGENTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def schedule(self) -> _maintenance_pb2.Schedule: ...
     @_builtins.property
     def machines(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.MachineInfo]: ...
+    @_builtins.property
+    def down_agents(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.AgentInfo]:
+        """The agents that were shut down with the machines that are down. They have no other record."""
+
     def __init__(
         self,
         *,
         schedule: _maintenance_pb2.Schedule | None = ...,
         machines: _abc.Iterable[_types_pb2.MachineInfo] | None = ...,
+        down_agents: _abc.Iterable[_types_pb2.AgentInfo] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["schedule", b"schedule"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["machines", b"machines", "schedule", b"schedule"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["down_agents", b"down_agents", "machines", b"machines", "schedule", b"schedule"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

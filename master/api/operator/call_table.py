@@ -350,6 +350,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.always(Action.GET_ENDPOINTS, METRICS),
         mutates=False,
     ),
+    op.Call.CHECK_DRAIN: CallSpec(
+        lambda service, call, caller: service.queue.check_drain(call, caller),
+        requires=permissions.filtered,
+        mutates=False,
+    ),
     op.Call.DRAIN_AGENT: CallSpec(
         lambda service, call, _: service.maintenance.drain(call),
         requires=permissions.draining,

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from master.console.changes import form
+from master.console.changes import agents, form
 from master.console.paging import Json, Query
 from master.console.wording import sentence
 
-CHANGES: Final[dict[str, form.Change]] = {}
+CHANGES: Final[dict[str, form.Change]] = {
+    "drain": agents.drain,
+    "deactivate": agents.deactivate,
+    "reactivate": agents.reactivate,
+    "gone": agents.gone,
+    "end-maintenance": agents.end_maintenance,
+    "withhold-device": agents.withhold_device,
+    "return-device": agents.return_device,
+}
 
 
 async def change(query: Query, body: bytes) -> Json:

@@ -10,11 +10,14 @@ from typing import Any, Final
 from master.api.operator import convert
 from master.console import revisions, wording
 from master.console.cache import Pacer
+from master.console.pages import outages
 from master.console.pages.names import amounts
 from master.console.paging import SMALL_LIST, Json, Listing, Query
+from master.core.queue import servers
+from master.core.queue.gpus import device_state
+from master.core.queue.servers import state_of
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Device
-from master.core.tasks.services import batch_tasks, service_instances
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import NotFound
 from mesos_py.model.drains import deadline_of
@@ -22,6 +25,7 @@ from mesos_py.model.task_devices import devices_of
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
+from mesos_py.security.authorization.actions import Action
 
 STATES: Final = (
     "active",
@@ -35,19 +39,8 @@ STATES: Final = (
 METRICS: Final = ("cpus", "mem", "gpus", "cpus_used", "mem_used", "gpus_used")
 # Larger clusters show several agents per cell.
 MAX_CELLS: Final = 400
-
-
-def state_of(agent: Agent) -> str:
-    """Return one of STATES."""
-    if agent.unreachable is not None:
-        return "unreachable"
-    if agent.drain is not None:
-        return "draining" if agent.draining else "drained"
-    if agent.link is None or agent.leaving:
-        return "disconnected"
-    if agent.deactivated:
-        return "deactivated"
-    return "unhealthy" if agent.problems else "active"
+# A missing GPU, or one that a process outside the cluster uses, returns by itself.
+_RETURNABLE: Final = ("operator", "hardware", "failures")
 
 
 def problems_of(agent: Agent) -> dict[str, str]:
@@ -105,40 +98,28 @@ def _cell_size(c: Cluster) -> int:
     return max(1, -(-len(c.agents) // MAX_CELLS))
 
 
-def _evacuation(c: Cluster, agent: Agent) -> Json | None:
-    if agent.drain is None or not agent.evacuating:
+def _task_count(c: Cluster, agent: Agent) -> int | None:
+    """Return the number of an agent's tasks, or None if it has never reported to this master."""
+    if agent.registered is None:
         return None
-    deadline_s = deadline_of(agent.drain)
-    return {
-        "instances": len(service_instances(c, agent)),
-        "batch_tasks": len(batch_tasks(c, agent)),
-        "deadline": deadline_s if deadline_s < math.inf else None,
-    }
+    return len(agent.tasks) + len(c.unreachable_on.get(agent.agent_id, ()))
 
 
-def _owners(query: Query, agent: Agent) -> list[str]:
-    """Return the users whose tasks run on the agent, as far as the caller may view the tasks."""
-    c = query.cluster
-    tasks = (*service_instances(c, agent), *batch_tasks(c, agent))
-    owned = ((c.frameworks[task.framework_id], task) for task in tasks)
-    return sorted({c.user_of(each) for each, task in owned if query.view.task(each, task)})
-
-
-def _row(c: Cluster, agent: Agent) -> Json:
-    total = agent.total.plain.scalars
+def _row(query: Query, agent: Agent) -> Json:
+    c, total = query.cluster, agent.total.plain.scalars
+    gpus = [device_state(agent, each) for each in agent.devices if each.resource == "gpus"]
     return {
         "id": agent.agent_id,
         "name": agent_name(agent.host.hostname),
         "state": state_of(agent),
-        "why_inactive": agent.why_inactive,
+        "reason": servers.reason_of(c, servers.of_agent(agent), query.operator.now()),
         "problems": list(problems_of(agent).items()),
-        "tasks": len(agent.tasks),
-        "evacuation": _evacuation(c, agent),
+        "tasks": _task_count(c, agent),
         "total": amounts(total),
         "allocated": amounts({name: _allocated(c, agent, name) for name in total}),
         "used": dict(zip(("cpus", "mem"), agent.usage, strict=True)) if agent.usage else None,
         "gpu_use": _gpu_use(agent),
-        "withheld_gpus": sum(each.withheld for each in agent.devices if each.resource == "gpus"),
+        "withheld_gpus": gpus.count("withheld"),
         "registered": agent.registered.wall_s if agent.registered is not None else None,
     }
 
@@ -152,7 +133,7 @@ async def agents(query: Query) -> Json:
         # Shorter names first, so that node2 comes before node10.
         "name": lambda agent: (len(agent.host.hostname), agent.host.hostname),
         "state": state_of,
-        "tasks": lambda agent: len(agent.tasks),
+        "tasks": lambda agent: _task_count(c, agent) or 0,
         "cpus": lambda agent: _load(c, agent, "cpus") or 0.0,
         "gpus": lambda agent: _load(c, agent, "gpus") or 0.0,
         "mem": lambda agent: _load(c, agent, "mem") or 0.0,
@@ -164,7 +145,9 @@ async def agents(query: Query) -> Json:
         orders,
         "name",
     )
-    return await listing.page(query, lambda agent: _row(c, agent)) | {"expected": len(c.expected)}
+    return await listing.page(query, lambda agent: _row(query, agent)) | {
+        "expected": len(c.expected)
+    }
 
 
 async def heat_map(query: Query) -> Json:
@@ -191,38 +174,48 @@ async def heat_map(query: Query) -> Json:
 
 
 async def agent(query: Query) -> Json:
-    """Describe one agent."""
-    c, agent_id = query.cluster, query.required("id")
-    found = c.agents.get(agent_id)
-    if found is None:
-        reason = "has not re-registered yet" if agent_id in c.expected else "unknown"
-        raise NotFound("agent", agent_id, "was marked as gone" if agent_id in c.gone else reason)
+    """Describe one agent. It has no `details` if the master knows it only from the registry."""
+    server = servers.find(query.cluster, query.required("id"))
+    page = outages.controls(query, server) | {
+        "name": agent_name(server.hostname),
+        "state": server.state,
+        "details": _details(query, server.record) if isinstance(server.record, Agent) else None,
+    }
+    outage = await outages.of_server(query, server)
+    if outage is None and server.machine is not None:
+        raise NotFound("agent", server.agent_id, "unknown")  # The caller may not see maintenance.
+    return page | {"outage": outage}
+
+
+def _details(query: Query, found: Agent) -> Json:
+    c, agent_id = query.cluster, found.agent_id
     message = convert.agent_message(c, found)
     query.view.filter_agent(message)
     state = c.plans.allocator.state if c.plans.allocator is not None else None
     book = state.book_of(agent_id) if state is not None else None
     host = found.host
-    return _row(c, found) | {
+    return _row(query, found) | {
         "address": f"{found.info.hostname}:{found.info.port}",
-        "revision": revisions.of_agent(found.deactivated, found.drain),
+        "has_deadline": found.drain is not None and deadline_of(found.drain) < math.inf,
         "version": found.version,
-        "owners": _owners(query, found),
         "attributes": {**host.texts, **{name: f"{v:g}" for name, v in host.numbers.items()}},
         "domain": "/".join(filter(None, (host.region, host.zone))),
         "resources": wording.resources_text(
             Resources.from_proto("resources", message.total_resources)
         ),
         "devices": _devices(query, found) if found.devices else [],
-        "can_hold_devices": found.connected,
         "offered": amounts(c.ledger.offered(agent_id).plain.scalars),
         "group": book.group.name if book is not None else "",
     }
 
 
-def _device_state(device: Device) -> str:
-    if device.problem:
-        return "withheld" if device.cause else "missing"
-    return "assigned" if device.assigned else "free"
+def _device_actions(query: Query, agent: Agent, device: Device) -> list[str]:
+    may, found = query.view.caller.may, []
+    if device.cause in _RETURNABLE and may(Action.REACTIVATE_AGENTS):
+        found.append("return-device")
+    if device.cause != "operator" and may(Action.DEACTIVATE_AGENTS):
+        found.append("withhold-device")
+    return found if agent.connected else []
 
 
 def _devices(query: Query, agent: Agent) -> list[Json]:
@@ -237,8 +230,8 @@ def _devices(query: Query, agent: Agent) -> list[Json]:
     return [
         {
             "name": each.name,
-            "state": _device_state(each),
-            "cause": each.cause,
+            "state": device_state(agent, each),
+            "actions": _device_actions(query, agent, each),
             "index": each.position,
             "model": each.model,
             "utilization": each.utilization if agent.connected else None,

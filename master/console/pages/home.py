@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final
 
 from master.console.cache import Pacer
+from master.console.pages import outages
 from master.console.paging import PAGE_SIZE, Json, Query
 from master.plans.reports import as_dict
 from mesos_py.base.local_hosts import agent_name
@@ -46,6 +47,7 @@ async def home(query: Query) -> Json:
             "total": dict(queue.total),
             "restricted": queue.restricted,
             "gaps": list(queue.gaps),
+            "outages": outages.of_queue(query, queue),
             "gpu_states": Counter(each.state for each in queue.gpus),
             "unlisted_gpus": queue.unlisted_gpus,
             "hosts": {"rows": rows, "total": len(hosts), "offset": offset, "limit": HOSTS_PER_PAGE},

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from master.console.cache import Pacer
-from master.console.pages.agents import state_of
 from master.console.pages.names import agent_ref, framework_ref
 from master.console.paging import Json, Query, searchable
 from master.console.wording import resources_text
+from master.core.queue.servers import state_of
 from master.core.state.records import Agent
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import Stack, stack_of, volume_of

@@ -91,6 +91,14 @@ def on_update(c: Cluster, agent: Agent, update: Call.UpdateDevices, now: Now) ->
 
 def send_hold(c: Cluster, hold: pb.DeviceHold, *, is_held: bool) -> Agent:
     """Ask an agent to withhold or return a device, and return the agent. Raises MesosPyError."""
+    agent, _ = check_hold(c, hold)
+    kind = Event.DEACTIVATE_DEVICE if is_held else Event.REACTIVATE_DEVICE
+    c.to_agent(agent, Event(type=kind, device_hold=hold))
+    return agent
+
+
+def check_hold(c: Cluster, hold: pb.DeviceHold) -> tuple[Agent, Device]:
+    """Validate a request about a device, and return what it names. Raises MesosPyError."""
     if (agent := c.agents.get(hold.agent_id.value)) is None:
         raise NotFound("agent", hold.agent_id.value)
     if len(hold.reason) > MAX_REASON_CHARS or not hold.reason.isprintable():
@@ -98,11 +106,10 @@ def send_hold(c: Cluster, hold: pb.DeviceHold, *, is_held: bool) -> Agent:
         raise InvalidValue("reason", hold.reason, rule)
     if not agent.connected:
         raise Conflict(f"agent {agent.host.hostname} is not connected")
-    if all(each.name != hold.device for each in agent.devices):
-        raise NotFound("device", hold.device)
-    kind = Event.DEACTIVATE_DEVICE if is_held else Event.REACTIVATE_DEVICE
-    c.to_agent(agent, Event(type=kind, device_hold=hold))
-    return agent
+    for device in agent.devices:
+        if device.name == hold.device:
+            return agent, device
+    raise NotFound("device", hold.device)
 
 
 def findings(c: Cluster) -> list[str]:

@@ -63,8 +63,8 @@ def drain(
     grace_ns = config.max_grace_period.nanoseconds
     if grace_ns < 0:
         raise InvalidValue("max_grace_period", grace_ns, "must not be negative")
-    if deadline_s is not None and not (0 <= deadline_s <= MAX_DEADLINE_S or deadline_s == math.inf):
-        raise InvalidValue("deadline", f"{deadline_s:.12g} s", "must be between 0 and 365 days")
+    if deadline_s is not None:
+        check_deadline(deadline_s)
     info = require_record(c, agent_id).info
     if deadline_s is None and c.latest_machines.of(info) is not None:
         raise Conflict(f"agent {agent_id}: its machine is in the maintenance schedule")
@@ -83,11 +83,29 @@ def drain(
     )
 
 
+def check_deadline(deadline_s: float) -> None:
+    """Raise InvalidValue unless a drain may wait for this long."""
+    if not (0 <= deadline_s <= MAX_DEADLINE_S or deadline_s == math.inf):
+        raise InvalidValue("deadline", f"{deadline_s:.12g} s", "must be between 0 and 365 days")
+
+
 def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
     """Resume offers for a deactivated or drained agent, or cancel a drain that is still waiting.
 
     Raises NotFound, or Conflict if the agent is active, is killing its tasks or is not registered.
     """
+    check_reactivation(c, agent_id)
+
+    def mutate(record: reg.Agent) -> None:
+        record.deactivated = False
+        record.ClearField("drain_info")
+
+    c.counters["agents_reactivated"] += 1
+    _persist_and_apply(c, agent_id, mutate, "", on_durable, now)
+
+
+def check_reactivation(c: Cluster, agent_id: str) -> None:
+    """Raise the error with which `reactivate` would refuse, if there is one."""
     record = require_record(c, agent_id)
     if not record.deactivated:
         raise Conflict(f"agent {agent_id}: is not deactivated")
@@ -97,13 +115,6 @@ def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now
         raise Conflict(f"agent {agent_id}: is being drained, which cannot be undone")
     if agent is None or agent.unreachable is not None:
         raise Conflict(f"agent {agent_id}: is not registered now", registered=False)
-
-    def mutate(record: reg.Agent) -> None:
-        record.deactivated = False
-        record.ClearField("drain_info")
-
-    c.counters["agents_reactivated"] += 1
-    _persist_and_apply(c, agent_id, mutate, "", on_durable, now)
 
 
 def require_record(c: Cluster, agent_id: str) -> reg.Agent:

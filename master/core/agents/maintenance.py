@@ -53,6 +53,7 @@ def start(
     record = machines.with_machines_down(c.latest_machines, named)
     down = Machines(record)
     leaving = [each for each in _admitted(c) if down.is_down(each.info)]
+    machines.remember_agents(record, (each.info for each in leaving))
     changes: dict[str, Message | None] = {key_of(each.info.id.value): None for each in leaving}
 
     def stored(now: Now) -> None:

@@ -38,6 +38,8 @@ LONG_IDLE_S: Final = 3600.0
 # A task without a time limit is expected to run for as long again. That says nothing about a task
 # that has just started, so shorter estimates are not shown.
 _MIN_GUESS_S: Final = 3600.0
+# Tasks that start together reach their limits moments apart, which is not worth showing.
+_MIN_SPREAD_S: Final = 60.0
 _MAX_AWAITED: Final = 20
 # Some frameworks are named after their command lines, so other users see only a plain first word.
 _PUBLIC_NAME: Final = re.compile(r"\w[\w./-]{0,99}(?=:? |\Z)")
@@ -69,8 +71,8 @@ class Listing:
         sees_all = self._caller.may_all(Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS)
         return Queue(
             time=self._now.wall_s,
-            free=_amounts({name: free[name] for name in total}),
-            total=_amounts(total),
+            free=amounts_of({name: free[name] for name in total}),
+            total=amounts_of(total),
             shares={user: explain.dominant_share(c, own) for user, own in users.items()},
             calendar=sorted(self._calendar(), key=lambda each: each.start_time),
             restricted=not (self._is_public or sees_all),
@@ -85,9 +87,10 @@ class Listing:
         amounts = {name: milli * work.waiting for name, milli in work.size.items()}
         for task in work.tasks:
             add(amounts, task.resources.plain.scalars)
-        end_s = max(map(_stop_s, work.tasks), default=math.inf)
-        if work.job is not None and work.job.end_s and not work.tasks:
-            end_s = work.job.end_s - self._offset_s
+        ends_s = [_stop_s(task) + self._offset_s for task in work.tasks]
+        if work.job is not None and work.job.ends_s and (work.waiting or not work.tasks):
+            ends_s += work.job.ends_s
+        first_s, end_s = min(ends_s, default=math.inf), max(ends_s, default=math.inf)
         entry = Entry(
             state=(state := work.state),
             run_state=work.run_state,
@@ -95,9 +98,10 @@ class Listing:
             user=work.user,
             name=work.name if is_open else _public_name(work.name, work.user),
             tasks=work.waiting + len(work.tasks),
-            resources=_amounts(amounts),
+            resources=amounts_of(amounts),
             service=work.is_service,
-            end_time=end_s + self._offset_s if end_s < math.inf else None,
+            end_time=end_s if end_s < math.inf else None,
+            first_end_time=first_s if end_s - first_s >= _MIN_SPREAD_S else None,
             time_limit=work.limit_s,
             start_time=work.job.start_s if work.job and state == "deferred" else None,
             reason=(is_open and self._disclosure.text(work.detail)) or work.reason,
@@ -109,6 +113,13 @@ class Listing:
         if "gpus" in amounts:
             self._add_gpu_use(entry, work.tasks)
         return entry
+
+    def may(self, action: Action) -> bool:
+        return self._caller.may(action)
+
+    def shows(self, action: Action) -> bool:
+        """Return whether the caller sees what this permission or a public queue discloses."""
+        return self._is_public or self._caller.may(action)
 
     def blocked(self, found: Blocking) -> Blocked | None:
         """Describe a long wait, or return None if the caller may see neither of its users."""
@@ -124,7 +135,7 @@ class Listing:
             resource=found.resource,
             held=found.held / MILLI,
             share=found.share / MILLI,
-            user_limit=_amounts(found.user_limit) if shows_role else None,
+            user_limit=amounts_of(found.user_limit) if shows_role else None,
         )
 
     def _visible_user(self, framework: Framework) -> str | None:
@@ -166,7 +177,7 @@ class Listing:
                 awaited.append(f"{more} more")
             since_s = queued.idle_since_s + self._offset_s
             entry.idle.CopyFrom(
-                Idle(resources=_amounts(queued.idle), since_time=since_s, waits_for=awaited)
+                Idle(resources=amounts_of(queued.idle), since_time=since_s, waits_for=awaited)
             )
 
     def _awaited(self, tenant: Tenant) -> str:
@@ -190,9 +201,9 @@ class Listing:
                     start_time=each.start_s,
                     end_time=each.end_s if each.end_s < math.inf else None,
                     hosts=sorted(each.where.hosts),
-                    resources=_amounts(times(each.bundle, each.count).scalars),
+                    resources=amounts_of(times(each.bundle, each.count).scalars),
                 )
-        if not (self._is_public or may(Action.GET_MAINTENANCE_SCHEDULES)):
+        if not self.shows(Action.GET_MAINTENANCE_SCHEDULES):
             return
         hosts: defaultdict[tuple[float, float], set[str]] = defaultdict(set)
         for agent in c.agents.values():
@@ -202,6 +213,12 @@ class Listing:
             if end_s > now_s:
                 end = end_s if end_s < math.inf else None
                 yield Period(start_time=start_s, end_time=end, hosts=sorted(names))
+
+
+def title(entry: Entry) -> str:
+    """Name an entry in a sentence."""
+    name = f"{entry.number} ({entry.name})" if entry.HasField("number") else entry.name
+    return f"{name} of {entry.user}"
 
 
 def _stop_s(task: Task) -> float:
@@ -214,5 +231,5 @@ def _public_name(name: str, owner: str) -> str:
     return match[0] if (match := _PUBLIC_NAME.match(name)) else HIDDEN
 
 
-def _amounts(scalars: Mapping[str, int]) -> dict[str, float]:
+def amounts_of(scalars: Mapping[str, int]) -> dict[str, float]:
     return {name: milli / MILLI for name, milli in scalars.items()}

@@ -137,7 +137,7 @@ def _of_launched_job(c: Cluster, job: QueuedJob, task_ids: Sequence[str], now: N
     work.tasks, work.waiting = tasks, len(task_ids) - len(tasks)
     work.until_s = max((task.until_s for task in tasks), default=math.inf)
     work.reason = ""
-    if tasks or job.end_s:
+    if tasks or job.ends_s:
         work.limit_s = None
     if job.absent_agent:
         work.reason = _ABSENT_REASON

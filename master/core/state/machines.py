@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable, Iterator
 
+from master.core.state.registry import MAX_RECORD_BYTES
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.v1 import maintenance_pb2 as mt
@@ -112,7 +113,7 @@ def with_schedule(current: Machines, schedule: mt.Schedule) -> reg.Maintenance:
     Raises InvalidValue if a window has no machines or no start, a machine is repeated, or a machine
     that is down is missing.
     """
-    record = reg.Maintenance(schedule=schedule)
+    record = reg.Maintenance(schedule=schedule, down_agents=current.record.down_agents)
     seen: set[Key] = set()
     for window in schedule.windows:
         field = "schedule.windows"
@@ -182,7 +183,20 @@ def with_machines_up(current: Machines, machines: Iterable[pb.MachineID]) -> reg
     for each in current.record.machines:
         if key_of("machines.id", each.id) not in keys:
             record.machines.append(each)
+    record.down_agents.extend(filter(Machines(record).is_down, current.record.down_agents))
     return record
+
+
+def remember_agents(record: reg.Maintenance, agents: Iterable[pb.AgentInfo]) -> None:
+    """Add the agents of machines that go down, so that listings can still describe them.
+
+    They may fill half of the record. A machine whose agent does not fit is listed by name only.
+    """
+    room = MAX_RECORD_BYTES // 2 - record.ByteSize()
+    for info in agents:
+        if (room := room - info.ByteSize()) < 0:
+            return
+        record.down_agents.append(info)
 
 
 def _require_machines(machines: Iterable[pb.MachineID]) -> dict[Key, pb.MachineID]:

@@ -53,9 +53,9 @@ def test_console_actions_take_effect_only_after_confirmation(connect, tmp_path):
             framework.run("sleep 600", task_id="training")
             tab.press("Drain")
             tab.confirm("Drain agent")
-            tab.shows("Waiting for 1 batch task to end. There is no deadline", "runs here")
+            tab.shows("Its drain waits for 1 batch task to end. There is no deadline", "shop of")
             tab.press("Drain")
-            tab.dialog.get_by_label("Deadline in seconds").fill("0")
+            tab.dialog.get_by_label("Deadline, such as").fill("0")
             tab.confirm("Drain agent")
             tab.open("maintenance").shows("north", "drained")
 

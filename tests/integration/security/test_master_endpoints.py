@@ -130,6 +130,7 @@ def operator_calls(agent, spare, framework, task):
         "GROW_VOLUME": (DENIED, {**agent, "volume": volume(2), "addition": reserved(1)}),
         "SHRINK_VOLUME": (DENIED, {**agent, "volume": volume(3), "subtract": {"value": 1}}),
         "DESTROY_VOLUMES": (DENIED, {**agent, "volumes": [volume(2)]}),
+        "CHECK_DRAIN": (FILTERED, agent),
         "DEACTIVATE_AGENT": (DENIED, spare),
         "REACTIVATE_AGENT": (DENIED, spare),
         "DEACTIVATE_DEVICE": (DENIED, {**agent, "device": "fpgas=0"}),

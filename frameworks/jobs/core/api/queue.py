@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from functools import cache, partial
 from typing import Final
 
 from frameworks.jobs.core.api import waits
 from frameworks.jobs.core.api.views import Json, limit_time
-from frameworks.jobs.core.placement import demand
+from frameworks.jobs.core.control import trails
+from frameworks.jobs.core.placement import demand, volumes
 from frameworks.jobs.core.spec.job import BATCH
-from frameworks.jobs.core.state.records import Attempt, Job
+from frameworks.jobs.core.state.records import Attempt, Job, Version
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.submissions import progress
+from mesos_py.constraints import HOSTNAME
 from mesos_py.model.queued_jobs import QueuedJob
 from mesos_py.model.run_states import RunState
 
@@ -49,10 +51,25 @@ def listing(s: State) -> Json:
             need = backlog_name(line) if cause == "queue" and line is not None else job.name
             state = RunState.HELD if hold else RunState.WAITING
             start_s = submission.start_at_s if submission else None
-            rows.append(row(state, count, need, cause, reason, start_s))
+            found = row(state, count, need, cause, reason, start_s)
+            rows.append(found if hold else _with_placement(s, job, version, found))
         for state, tasks in live.items():
             rows += _launched(s, job, row(state, task_ids=[]), tasks)
     return {"jobs": rows}
+
+
+def _with_placement(s: State, job: Job, version: Version, row: QueuedJob) -> QueuedJob:
+    """Add what ties waiting tasks to some servers. A `Need` only covers the registered ones."""
+    tied = Counter(trails.awaited_agents(s, job))
+    for want in (each for each in job.wants if each.version.spec.task.volumes):
+        for slot in want.slots:
+            ids = (each.id_for(slot.instance) for each in want.version.spec.task.volumes)
+            located = filter(None, (volumes.location_of(s, want.version, each) for each in ids))
+            tied.update({each.host for each in located})
+    rules = version.spec.task.rules
+    return row._replace(
+        servers=dict(tied) or None, hosts=rules.require.get(HOSTNAME, ""), gpu_model=rules.gpu_model
+    )
 
 
 def _launched(s: State, job: Job, row: QueuedJob, tasks: list[Attempt]) -> Iterator[QueuedJob]:
@@ -67,9 +84,13 @@ def _launched(s: State, job: Job, row: QueuedJob, tasks: list[Attempt]) -> Itera
         found = row._replace(framework_id=framework_id, owner=account.owner, user=account.user)
         if absent := [each for each in own if progress.is_out_of_contact(s, each)]:
             first = max(absent, key=lambda each: each.lost_s)
-            end_s = max(filter(None, map(limit_time, own)), default=None)
-            reason = waits.absence(job, first)
-            found = found._replace(reason=reason, absent_agent=first.agent_id, end_s=end_s)
+            limits = sorted(filter(None, map(limit_time, own)))
+            found = found._replace(
+                reason=waits.absence(job, first),
+                absent_agent=first.agent_id,
+                ends_s=limits[:1] + limits[-1:],
+                servers=dict(Counter(each.agent_id for each in absent)),
+            )
         yield found._replace(task_ids=[each.task_id for each in own])
 
 

@@ -141,8 +141,7 @@ def _launched(s: State, job: Job) -> Iterator[Wait]:
         if attempt.wait_reason and not attempt.stopping:
             reason = f"starting on {agent_name(attempt.host)}: {attempt.wait_reason}"
             yield Wait(attempt.run, [(attempt.index, attempt.index)], reason)
-        # A service's instance stays in service discovery until its agent is unreachable.
-        if attempt.lost_s or (attempt.run and is_out_of_contact(s, attempt)):
+        if is_out_of_contact(s, attempt):
             yield Wait(attempt.run, [(attempt.index, attempt.index)], absence(job, attempt))
 
 

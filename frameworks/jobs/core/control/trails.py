@@ -10,6 +10,7 @@ whereas waiting only costs time, so a person decides that, as in `outages`.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from typing import Final
 
 from frameworks.jobs.core.control import notification_texts as texts
@@ -184,6 +185,18 @@ def _obstacle(s: State, job: Job, run: Run, index: int) -> str:
         host = agent_name(parent[3])
         return f"waits for {host}, which is out of contact and has the outputs of --from"
     return ""
+
+
+def awaited_agents(s: State, job: Job) -> Iterator[str]:
+    """Yield the ID of the agent that has the outputs, for each index that `withhold` holds back."""
+    runs = {each.number: each for each in job.active_runs}
+    for wait in (each for each in job.waits if each.cause == "unreachable" and each.run in runs):
+        for index in (n for low, high in wait.indices for n in range(low, high + 1)):
+            trail = job.trails.get((wait.run, index))
+            if trail is not None and _is_awaited(s, trail):
+                yield trail.sources[0][2]
+            elif (parent := _parent_source(s, job, runs[wait.run], index)) and _is_away(s, parent):
+                yield parent[2]
 
 
 def _is_awaited(s: State, trail: Trail) -> bool:

@@ -22,10 +22,7 @@ export interface Session {
   cluster: string;
   principal: string | null;
   login: string;
-  may: Record<
-    "deactivate" | "reactivate" | "drain" | "add_policy" | "check_plan" | "apply_plan",
-    boolean
-  >;
+  may: Record<"deactivate" | "add_policy" | "check_plan" | "apply_plan", boolean>;
   has_gpus: boolean;
   version: string;
   leader: string;
@@ -48,11 +45,11 @@ export interface Session {
 
 export interface Agent extends Ref {
   state: string;
-  why_inactive: string;
+  /** Why the agent is out of service, or "". */
+  reason: string;
   problems: [check: string, message: string][];
-  tasks: number;
-  /** Set while a drain waits for batch tasks to end and for services to move. */
-  evacuation: { instances: number; batch_tasks: number; deadline: number | null } | null;
+  /** Null if the agent has never reported to this master. */
+  tasks: number | null;
   total: Amounts;
   allocated: Amounts;
   used: Amounts | null;

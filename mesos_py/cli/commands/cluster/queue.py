@@ -84,7 +84,8 @@ def command(
         queue = queue_text.fetch(client)
         if user is not None:
             names = user, PREFIX + user
-            queue["entries"] = [each for each in queue["entries"] if each["user"] in names]
+            for part in (queue, *queue["outages"]):
+                part["entries"] = [each for each in part["entries"] if each["user"] in names]
             queue["gpus"] = [g for g in queue["gpus"] if (g["holder"] or {}).get("user") in names]
         if gpus and queue["unlisted_gpus"]:
             queue["gaps"].append(
@@ -93,7 +94,7 @@ def command(
         if as_json:
             click.echo(json.dumps(queue, indent=None if watch else 2))
         else:
-            lines = gpu_text.table(queue) if gpus else _lines(queue, show_all)
+            lines = _gpu_lines(queue) if gpus else _lines(queue, show_all)
             _print(list(map(output.printable, lines)), watch)
         for gap in queue["gaps"]:
             click.echo(f"mesos-py queue: incomplete: {gap}", err=True)
@@ -123,10 +124,17 @@ def _print(lines: list[str], watch: bool) -> None:
     click.echo("\n".join(lines) + "\n" * watch)
 
 
+def _gpu_lines(queue: Row) -> Iterator[str]:
+    # The table lacks the GPUs of a server that has not reported to this master.
+    yield from queue_text.outages(queue)
+    yield from gpu_text.table(queue)
+
+
 def _lines(queue: Row, show_all: bool) -> Iterator[str]:
     capacity = f"{resources(queue['free'])} (of {resources(queue['total'])})"
     yield f"Free: {capacity if queue['total'] else 'nothing'}"
     yield from gpu_text.summary(queue)
+    yield from queue_text.outages(queue)
     if shares := sorted(queue["shares"].items(), key=lambda each: -each[1]):
         parts = [f"{user} {share:.1%}" for user, share in shares]
         if len(parts) > _MAX_SHARES and not show_all:

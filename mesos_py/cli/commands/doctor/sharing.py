@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import shlex
 
+from mesos_py.base.human_units import span
 from mesos_py.cli.commands.doctor.verdicts import WARNING, Verdict
 from mesos_py.cli.output import Row, printable
-from mesos_py.cli.queue_text import resources, span
+from mesos_py.cli.queue_text import resources
 
 
 def long_wait(blocked: Row, now_s: float) -> Verdict:

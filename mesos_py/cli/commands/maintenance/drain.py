@@ -22,6 +22,7 @@ from mesos_py.errors import (
     NotFound,
     NotLeader,
     Unavailable,
+    UnsupportedProtocol,
 )
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def command(
     agent to service, or to cancel a drain that is still waiting.
     """
     from mesos_py.cli import drain_text, find
-    from mesos_py.model.drains import deadline_of
+    from mesos_py.model.drains import DrainOptions
     from mesos_py.v1.types_pb2 import DRAINING
 
     within_s = evacuation.seconds_allowed(deadline_s, force=force)
@@ -86,25 +87,23 @@ def command(
         raise InvalidValue("--no-deadline", True, "cannot be combined with --deadline or --force")
     found = find.agent_entry(client, agent)
     agent_id, host = found.agent_info.id.value, agent_name(found.agent_info.hostname)
-    is_repeated = found.drain_info.state == DRAINING
-    keeps_deadline = is_repeated and within_s == math.inf and not no_deadline
-    changes_nothing = keeps_deadline and grace_s is None and not mark_gone
-    if keeps_deadline:
-        within_s = max(0.0, deadline_of(found.drain_info) - time.time())
-    if is_repeated:
-        config = found.drain_info.config
-        mark_gone |= config.mark_gone
-        if grace_s is None and config.HasField("max_grace_period"):
-            grace_s = config.max_grace_period.nanoseconds / 1e9
-    is_killing = is_repeated and found.state == "connected" and not found.evacuating
-    lines = _preview(client, found, 0.0 if is_killing else within_s)
-    if keeps_deadline and 0 < within_s < math.inf:
-        lines.append("the drain under way keeps its deadline; --no-deadline removes it")
+    options = DrainOptions(
+        within_s if within_s < math.inf or no_deadline else None, grace_s, mark_gone
+    )
+    try:
+        lines = client.check_drain(agent_id, deadline_s=options.within_s, mark_gone=mark_gone)
+    except UnsupportedProtocol:
+        # That error recommends --force.
+        if dry_run or not force:
+            raise
+        lines = []
     if dry_run:
-        for line in lines or ["the drain stops nothing"]:
+        for line in lines:
             click.echo(output.printable(line))
         return
-    if not changes_nothing:
+    within_s, grace_s, mark_gone = options.over(found.drain_info, time.time())
+    is_killing = found.drain_info.state == DRAINING and not found.evacuating
+    if options.changes(found.drain_info):
         with noting_short(client):
             client.drain_agent(
                 agent_id, max_grace_s=grace_s, mark_gone=mark_gone, deadline_s=within_s
@@ -119,20 +118,6 @@ def command(
     elif within_s and found.running_tasks and not is_killing:
         hint = f"`mesos-py agents` shows what is left, and `mesos-py drain {host} --force` stops it"
         click.echo(output.printable(f"note: {hint}"), err=True)
-
-
-def _preview(client: OperatorClient, agent: Response.GetAgents.Agent, within_s: float) -> list[str]:
-    from mesos_py.cli.commands.maintenance.drain_preview import preview
-    from mesos_py.cli.drain_text import read_work
-
-    if agent.state != "connected" and not agent.running_tasks:
-        return [
-            f"the agent is {agent.state}, so the drain applies to the tasks that it returns with"
-        ]
-    if not agent.running_tasks:
-        return []
-    tasks, entries = read_work(client)
-    return list(preview(agent, client.agents(), tasks, within_s, time.time(), entries))
 
 
 def wait_until_clear(name: str, blocker: Callable[[], str]) -> None:

@@ -90,6 +90,7 @@ class FakeMaster(OperatorServiceServicer):
         self.completed: list[pb.Response.GetFrameworks.Framework] = []
         self.tasks: list[types_pb2.Task] = []
         self.queue = {}
+        self.drain_lines = ["the drain stops nothing"]
         self.roles: list[types_pb2.Role] = []
         self.explanations: list[pb.Response.Explain.Framework] = []
         self.explained_roles: list[pb.Response.Explain.Role] = []
@@ -247,6 +248,9 @@ class FakeMaster(OperatorServiceServicer):
         return pb.Response(type=pb.Response.DONE)
 
     _start_maintenance = _stop_maintenance = _teardown
+
+    def _check_drain(self, _):
+        return pb.Response(check_drain={"lines": self.drain_lines})
 
     def _drain_agent(self, call):
         for each in self.agents:

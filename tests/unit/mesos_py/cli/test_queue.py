@@ -55,9 +55,20 @@ def test_only_the_largest_shares_are_listed_without_all(master, cli):
     assert "user0 0.0%" in cli("queue", "--all").out
 
 
-def test_summary_names_the_gpu_hosts_that_the_total_leaves_out(master, cli):
-    master.queue["gpus"] = [
-        {"host": "gpu1", "reason": "too hot", "device": {"problem": "too hot"}},
-        *[{"host": "gpu2", "reason": "the agent is disconnected", "device": {}}] * 2,
-    ]
-    assert "Not in the total: gpu2 (the agent is disconnected)\n" in cli("queue").out
+@pytest.mark.parametrize("options", [(), ("--gpus",)])
+def test_queue_names_a_server_out_of_service_with_its_work_and_its_remedy(master, cli, options):
+    work = {"number": 7, "name": "train", "user": "ann", "run_state": "out of contact"}
+    remedy = {"description": "give up its tasks", "command": "mesos-py gone gpu2"}
+    outage = {"host": "gpu2", "state": "unreachable", "reason": "Why.", "resources": {"gpus": 2}}
+    master.queue["outages"] = [outage | {"entries": [work], "remedies": [remedy]}]
+    assert (
+        "Out of service: gpu2 (2 GPUs), unreachable. Why.\n"
+        "  Affected work: 7 (train) of ann (out of contact)\n"
+        "  An operator can give up its tasks: mesos-py gone gpu2\n"
+    ) in cli("queue", *options).out
+
+
+def test_time_left_of_tasks_that_end_at_different_times_is_a_range(master, cli):
+    entry = {"run_state": "running", "first_end_time": 600, "end_time": 7200}
+    master.queue |= {"time": 0, "entries": [entry]}
+    assert "10 min to 2 h" in cli("queue").out

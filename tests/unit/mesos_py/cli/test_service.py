@@ -82,7 +82,8 @@ def test_repeated_drain_changes_only_the_given_options(master, agent, cli, words
     agent.evacuating, agent.drain_info.config.mark_gone = True, True
     agent.drain_info.state = types_pb2.DRAINING
     agent.drain_info.deadline.nanoseconds = time.time_ns() + 3600 * 10**9
-    assert "keeps its deadline" in cli("drain", "host0").err
+    assert cli("drain", "host0").code == 0
+    assert not master.calls[-1].check_drain.HasField("deadline_seconds")
     assert pb.Call.DRAIN_AGENT not in {call.type for call in master.calls}
 
     assert cli("drain", "host0", *words.split()).code == 0
@@ -98,6 +99,20 @@ def test_drain_sends_its_deadline(master, agent, cli, words, seconds):
     assert cli("drain", "host0", *words.split()).code == 0
     order = master.calls[-1].drain_agent
     assert (order.HasField("deadline"), order.deadline.seconds) == (True, seconds)
+
+
+def test_dry_run_prints_the_masters_lines_and_drains_nothing(master, agent, cli):
+    master.drain_lines = ["the drain moves 1 task", "the drain stops 2 tasks"]
+    ended = cli("drain", "host0", "--dry-run", "--deadline", "2h")
+    assert ended.out.splitlines() == master.drain_lines
+    assert master.calls[-1].check_drain.deadline_seconds == 7200
+    assert pb.Call.DRAIN_AGENT not in {call.type for call in master.calls}
+
+
+def test_forced_drain_needs_no_preview_from_the_master(master, agent, cli):
+    master.version = "0.5.0"
+    assert cli("drain", "host0", "--force").code == 0
+    assert agent.drain_info.state == types_pb2.DRAINING
 
 
 def test_drain_refuses_a_deadline_together_with_force(master, agent, cli):

@@ -113,7 +113,7 @@ export function Loaded<T>(props: {
 
 const TONES = {
   good: "active connected running released accepted healthy ready succeeded complete stable",
-  warn: "staging starting killing killed draining drained deactivated disconnected notified declined updating stopping deleting waiting canary awaiting_promotion rolling rolling_back skipped paused lending held",
+  warn: "staging starting killing killed draining drained deactivated disconnected expected notified declined updating stopping deleting waiting canary awaiting_promotion rolling rolling_back skipped paused lending held",
   bad: "failed error lost dropped gone gone_by_operator unreachable down unhealthy degraded rolled_back halted missed missing withheld short out_of_contact",
 };
 

@@ -7,6 +7,7 @@ import { agentColumns, agentNote } from "../pages/agents";
 import { route } from "../router";
 import type { Agent, Page, Session } from "../types";
 import { Gpus } from "./gpus";
+import { OutageList } from "./outages";
 import type { HomeData } from "./types";
 import { WorkTable } from "./work";
 
@@ -61,6 +62,7 @@ export const Home = ({ session }: { session: Session }) => (
         {data.gaps.map((text) => (
           <Notice>This page is incomplete: {text}.</Notice>
         ))}
+        {data.outages.rows.length > 0 && <OutageList outages={data.outages} />}
         {data.hosts.total ? <Gpus data={data} /> : <Cpus session={session} />}
         <MyWork data={data} />
         <Card

@@ -1,5 +1,6 @@
 // The messages of queue.proto, as master/console/pages/home.py passes them on. Protobuf writes
 // 64-bit integers as strings.
+import type { Controls } from "../pages/agent-actions";
 import type { Amounts, Device, Ref } from "../types";
 
 export interface Entry {
@@ -10,6 +11,7 @@ export interface Entry {
   tasks: number;
   resources: Amounts;
   end_time?: number;
+  first_end_time?: number;
   time_limit?: number;
   start_time?: number;
   start_is_certain: boolean;
@@ -33,6 +35,22 @@ export interface Gpu {
   idle?: { since_time: number; reclaim_time?: number };
 }
 
+export interface Outage extends Controls {
+  host: string;
+  agent_id?: string;
+  state: string;
+  reason: string;
+  resources: Amounts;
+  entries: Entry[];
+  unlisted_entries: number;
+  remedies: { action: string; description: string; command: string; allowed: boolean }[];
+}
+
+export interface Outages {
+  rows: Outage[];
+  unlisted: number;
+}
+
 export interface HomeData {
   /** Null if jobs need no login. */
   me: string | null;
@@ -40,6 +58,7 @@ export interface HomeData {
   total: Amounts;
   restricted: boolean;
   gaps: string[];
+  outages: Outages;
   gpu_states: Record<string, number>;
   unlisted_gpus: number;
   hosts: { rows: (Ref & { gpus: Gpu[] })[]; total: number; offset: number; limit: number };

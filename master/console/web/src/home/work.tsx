@@ -18,9 +18,20 @@ export function WorkName({ entry }: { entry: Entry }) {
   );
 }
 
+/** Show the time left, which is a range if the tasks reach their limits at different times. */
+function timeLeft({ first_end_time, end_time }: Entry) {
+  const first = first_end_time && period(first_end_time - now());
+  const isRange = first && first !== (end_time && period(end_time - now()));
+  return (
+    <>
+      {isRange && `${first} to `}
+      <TimeLeft until={end_time} />
+    </>
+  );
+}
+
 function timing(row: Entry) {
-  if (!["held", "waiting", "starting"].includes(row.run_state))
-    return <TimeLeft until={row.end_time} />;
+  if (!["held", "waiting", "starting"].includes(row.run_state)) return timeLeft(row);
   if (!row.start_time) return row.time_limit ? `asks for ${period(row.time_limit)}` : "–";
   const when = row.run_state === "held" ? "after" : row.start_is_certain ? "within" : "in about";
   return `starts ${when} ${period(row.start_time - now())}`;
@@ -42,7 +53,7 @@ const GPU_USE: Column<Entry> = {
 };
 
 export const WorkTable = ({ entries, own }: { entries: Entries; own?: boolean }) => (
-  <>
+  <div class="work">
     <Table
       rows={entries.rows}
       note={(row) => row.reason}
@@ -62,5 +73,5 @@ export const WorkTable = ({ entries, own }: { entries: Entries; own?: boolean })
         <code>mesos-py queue</code> lists the rest.
       </p>
     )}
-  </>
+  </div>
 );

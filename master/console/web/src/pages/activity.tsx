@@ -14,12 +14,12 @@ import {
   Search,
   Time,
 } from "../components/basics";
-import { PagedTable, Table, useListParams, type Column } from "../components/table";
+import { PagedTable, useListParams, type Column } from "../components/table";
 import { amounts, duration, number } from "../format";
+import { OutageList } from "../home/outages";
+import type { Outages } from "../home/types";
 import { href, route } from "../router";
-import { useSession } from "../session";
-import type { Agent, Amounts, Page, Ref } from "../types";
-import { agentColumns, agentNote } from "./agents";
+import type { Amounts, Page, Ref } from "../types";
 
 interface Offer {
   id: string;
@@ -201,31 +201,9 @@ export const Reclaims = () => (
   </>
 );
 
-function InactiveAgents() {
-  const session = useSession();
-  const live = useLive<Page<Agent>>("agents", {
-    state: "inactive",
-    limit: 20,
-    q: route.use().params.q,
-  });
-  const total = live.data?.total ?? 0;
-  return (
-    <Card
-      title="Agents out of service"
-      tools={total > 20 && <a href={href("agents", { state: "inactive" })}>All {number(total)}</a>}
-    >
-      <Loaded live={live}>
-        {(page) =>
-          total ? (
-            <Table rows={page.rows} columns={agentColumns(session)} note={agentNote} />
-          ) : (
-            <Empty title="None">To drain an agent, open its page.</Empty>
-          )
-        }
-      </Loaded>
-    </Card>
-  );
-}
+const OutOfService = () => (
+  <Loaded live={useLive<Outages>("outages")}>{(data) => <OutageList outages={data} />}</Loaded>
+);
 
 export const Maintenance = () => (
   <>
@@ -262,6 +240,6 @@ export const Maintenance = () => (
         Add a window with <code>mesos-py maintenance schedule</code>.
       </Empty>
     </List>
-    <InactiveAgents />
+    <OutOfService />
   </>
 );

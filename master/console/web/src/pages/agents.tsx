@@ -1,4 +1,4 @@
-import { call, useLive } from "../api";
+import { useLive } from "../api";
 import {
   AgentLink,
   Badge,
@@ -15,12 +15,14 @@ import {
   Time,
 } from "../components/basics";
 import { Copyable } from "../components/copy";
-import { Action, Field } from "../components/dialog";
 import { PagedTable, useListParams, type Column } from "../components/table";
-import { amounts, duration, now, number, percent, plural } from "../format";
+import { amounts, number, percent, plural } from "../format";
+import { OutageDetails } from "../home/outages";
+import type { Outage } from "../home/types";
 import { href, route } from "../router";
 import { useSession } from "../session";
 import type { Agent, Amounts, Page, Session } from "../types";
+import { AgentActions, type Controls } from "./agent-actions";
 import { Devices, type DeviceRow } from "./devices";
 import { TaskList } from "./tasks";
 
@@ -34,9 +36,7 @@ type Cell = [
 ];
 
 interface Details extends Agent {
-  /** The users whose tasks run on the agent. */
-  owners: string[];
-  revision: string;
+  has_deadline: boolean;
   address: string;
   version: string;
   attributes: Record<string, string>;
@@ -45,7 +45,14 @@ interface Details extends Agent {
   offered: Amounts;
   group: string;
   devices: DeviceRow[];
-  can_hold_devices: boolean;
+}
+
+interface AgentData extends Controls {
+  name: string;
+  state: string;
+  outage: Outage | null;
+  /** Null if the master knows the agent only from the registry. */
+  details: Details | null;
 }
 
 const gpuNote = ({ gpu_use, withheld_gpus }: Agent) =>
@@ -70,44 +77,19 @@ const GPUS: Column<Agent> = {
 export const agentColumns = (session: Session): Column<Agent>[] => [
   { title: "Agent", sort: "name", cell: (row) => <AgentLink to={row} /> },
   { title: "State", sort: "state", cell: (row) => <Badge state={row.state} /> },
-  { title: "Tasks", sort: "-tasks", class: "number", cell: (row) => number(row.tasks) },
+  {
+    title: "Tasks",
+    sort: "-tasks",
+    class: "number",
+    cell: (row) => (row.tasks === null ? "unknown" : number(row.tasks)),
+  },
   ...(session.has_gpus ? [GPUS] : []),
   { title: "CPUs allocated", sort: "-cpus", cell: (row) => meter(row, "cpus") },
   { title: "Memory allocated", sort: "-mem", cell: (row) => meter(row, "mem") },
   { title: "Registered", class: "nowrap", cell: (row) => <Time at={row.registered} /> },
 ];
 
-function drainNote({ state, tasks, evacuation }: Agent) {
-  if (evacuation) {
-    const { batch_tasks, instances, deadline } = evacuation;
-    const awaited = [
-      batch_tasks && `${plural(batch_tasks, "batch task")} to end`,
-      instances && `${plural(instances, "service instance")} to move`,
-    ];
-    const ending =
-      deadline === null
-        ? "There is no deadline, so nothing is stopped, not even a service that cannot move."
-        : `In ${duration(Math.max(0, deadline - now()))}, all remaining tasks are stopped.`;
-    return `Waiting for ${awaited.filter(Boolean).join(" and ") || "the agent"}. ${ending}`;
-  }
-  return state === "draining"
-    ? `Waiting for ${plural(tasks, "task")} to end and be acknowledged.`
-    : "";
-}
-
-const ownersNote = ({ owners }: Details) =>
-  owners.length ? `Work of ${owners.join(", ")} runs here.` : "";
-
-function seconds(label: string, text: string) {
-  if (!/^\d{1,9}$/.test(text.trim()))
-    throw new Error(`${label}: "${text}" is not a whole number of seconds.`);
-  return { seconds: Number(text) };
-}
-
-export const agentNote = (agent: Agent) =>
-  [...agent.problems.map(([check, message]) => `${check}: ${message}`), drainNote(agent)]
-    .filter(Boolean)
-    .join("; ");
+export const agentNote = (agent: Agent) => agent.reason;
 
 const METRICS: [string, string][] = [
   ["gpus", "GPUs allocated"],
@@ -237,129 +219,58 @@ export function Agents({ session }: { session: Session }) {
   );
 }
 
-function Actions({ agent }: { agent: Details }) {
-  const { revision } = agent;
-  const { may } = useSession();
-  const agent_id = { value: agent.id };
-  const simple = (type: string, done: string) => async () => {
-    await call(type, { agent_id }, revision);
-    return `${agent.name} is ${done}.`;
-  };
-  async function drain({ grace = "", deadline = "" }: Record<string, string>) {
-    const limit = grace.trim() ? { max_grace_period: seconds("Maximum grace period", grace) } : {};
-    const end = deadline.trim()
-      ? { deadline: seconds("Deadline", deadline) }
-      : { no_deadline: true };
-    const request = { agent_id, ...end, ...limit };
-    await call("DRAIN_AGENT", request, revision);
-    return `${agent.name} is draining.`;
-  }
-  const isOff = ["deactivated", "drained"].includes(agent.state) || !!agent.evacuation;
-  return (
-    <>
-      {may.reactivate && isOff && (
-        <Action
-          label="Reactivate"
-          revision={revision}
-          verb="Reactivate agent"
-          title={`Reactivate ${agent.name}?`}
-          run={simple("REACTIVATE_AGENT", "active")}
-        >
-          <p>Its resources are offered again.</p>
-        </Action>
-      )}
-      {may.deactivate && ["active", "unhealthy"].includes(agent.state) && (
-        <Action
-          label="Deactivate"
-          revision={revision}
-          verb="Deactivate agent"
-          title={`Deactivate ${agent.name}?`}
-          run={simple("DEACTIVATE_AGENT", "deactivated")}
-        >
-          <p>Its resources are no longer offered. Its tasks keep running.</p>
-        </Action>
-      )}
-      {may.drain && (agent.evacuation || !agent.state.startsWith("drain")) && (
-        <Action
-          label="Drain"
-          revision={revision}
-          verb="Drain agent"
-          title={`Drain ${agent.name}?`}
-          danger
-          run={drain}
-        >
-          <p>
-            The agent's resources are no longer offered. Services move their instances, and batch
-            work runs to its end. {ownersNote(agent)}
-          </p>
-          <p>
-            At a deadline, what is left of {plural(agent.tasks, "task")} is killed. A deadline of 0
-            kills at once.{" "}
-            {agent.evacuation && "These settings replace those of the current drain."}
-          </p>
-          <Field label="Deadline in seconds" name="deadline" hint="default: no deadline" />
-          <Field
-            label="Maximum grace period in seconds"
-            name="grace"
-            hint="default: that of each task"
-          />
-        </Action>
-      )}
-    </>
-  );
-}
+const AgentDetails = ({ agent }: { agent: Details }) => (
+  <>
+    {agent.problems.length > 0 && (
+      <Card title="Failing health checks">
+        <Facts items={agent.problems} />
+      </Card>
+    )}
+    <Card>
+      <Facts
+        items={Object.keys(agent.total).map((name) => [`Allocated ${name}`, meter(agent, name)])}
+      />
+      <Facts
+        items={[
+          ["ID", <Copyable text={agent.id} />],
+          ["Address", <Copyable text={agent.address} what="address" />],
+          ["Version", agent.version],
+          ["Registered", <Time at={agent.registered} />],
+          ["Plan group", agent.group],
+          ["Fault domain", agent.domain],
+          ["On offer", amounts(agent.offered)],
+          ["Resources", agent.resources],
+          [
+            "Attributes",
+            Object.keys(agent.attributes).length > 0 && (
+              <Labels pairs={Object.entries(agent.attributes)} />
+            ),
+          ],
+        ]}
+      />
+    </Card>
+    {agent.devices.length > 0 && <Devices agent={agent} rows={agent.devices} />}
+    {agent.tasks !== null && <TaskList filter={{ agent: agent.id }} />}
+  </>
+);
 
 export function AgentPage() {
   const { id } = route.use().params;
   return (
-    <Loaded title="Agent" live={useLive<Details>("agent", { id })}>
-      {(agent) => (
+    <Loaded title="Agent" live={useLive<AgentData>("agent", { id })}>
+      {({ name, state, actions, params, outage, details }) => (
         <>
-          <Header title={agent.name} parent={["agents", "Agents"]} state={agent.state}>
-            <Actions agent={agent} />
+          <Header title={name} parent={["agents", "Agents"]} state={state}>
+            <AgentActions {...{ name, actions, params }} hasDeadline={details?.has_deadline} />
           </Header>
-          {agent.why_inactive && (
-            <Notice>
-              Nothing is offered here: {agent.why_inactive}. {drainNote(agent)}{" "}
-              {agent.evacuation &&
-                `${ownersNote(agent)} To stop the work, drain the agent again with a deadline.`}
-            </Notice>
-          )}
-          {agent.problems.length > 0 && (
-            <Card title="Failing health checks">
-              <Facts items={agent.problems} />
+          {outage && (
+            <Card title="Out of service">
+              <div class="outage">
+                <OutageDetails outage={outage} />
+              </div>
             </Card>
           )}
-          <Card>
-            <Facts
-              items={Object.keys(agent.total).map((name) => [
-                `Allocated ${name}`,
-                meter(agent, name),
-              ])}
-            />
-            <Facts
-              items={[
-                ["ID", <Copyable text={agent.id} />],
-                ["Address", <Copyable text={agent.address} what="address" />],
-                ["Version", agent.version],
-                ["Registered", <Time at={agent.registered} />],
-                ["Plan group", agent.group],
-                ["Fault domain", agent.domain],
-                ["On offer", amounts(agent.offered)],
-                ["Resources", agent.resources],
-                [
-                  "Attributes",
-                  Object.keys(agent.attributes).length > 0 && (
-                    <Labels pairs={Object.entries(agent.attributes)} />
-                  ),
-                ],
-              ]}
-            />
-          </Card>
-          {agent.devices.length > 0 && (
-            <Devices agent={agent} rows={agent.devices} canHold={agent.can_hold_devices} />
-          )}
-          <TaskList filter={{ agent: agent.id }} />
+          {details && <AgentDetails agent={details} />}
         </>
       )}
     </Loaded>

@@ -1,23 +1,19 @@
 // The table of an agent's devices.
-import { call } from "../api";
 import { Badge, Card, NameLink } from "../components/basics";
-import { Action, Field } from "../components/dialog";
+import { Change } from "../components/change";
+import { Field } from "../components/dialog";
 import { Table, type Column } from "../components/table";
 import { deviceMemory, utilization } from "../format";
 import { href } from "../router";
-import { useSession } from "../session";
 import type { Device, Ref } from "../types";
 
 export interface DeviceRow extends Device {
   state: string;
   problem: string;
-  cause: string;
+  actions: string[];
   revision: string;
   tasks: { framework: string; id: string }[];
 }
-
-// A missing GPU, or one that a process outside the cluster uses, returns by itself.
-const RETURNABLE = ["operator", "hardware", "failures"];
 
 const COLUMNS: Column<DeviceRow>[] = [
   { title: "Index", cell: (row) => row.index || "–" },
@@ -45,44 +41,35 @@ const COLUMNS: Column<DeviceRow>[] = [
 ];
 
 function Actions({ agent, row }: { agent: Ref; row: DeviceRow }) {
-  const { may } = useSession();
   const name = `device ${row.index || row.name}`;
-  const action = (label: string, type: string, done: string) => ({
+  const dialog = (label: string) => ({
     label,
     name: `${label} ${name}`,
     verb: `${label} device`,
     title: `${label} ${name} of ${agent.name}?`,
-    revision: row.revision,
-    async run({ reason }: Record<string, string>) {
-      await call(type, { agent_id: { value: agent.id }, device: row.name, reason }, row.revision);
-      return done;
-    },
+    params: { id: agent.id, device: row.name, revision: row.revision },
   });
   return (
     <div class="actions">
-      {may.reactivate && RETURNABLE.includes(row.cause) && (
-        <Action {...action("Return", "REACTIVATE_DEVICE", "The device was returned.")}>
-          <p>New tasks can get the device again, unless it still has a problem.</p>
-        </Action>
+      {row.actions.includes("return-device") && (
+        <Change change="return-device" {...dialog("Return")} />
       )}
-      {may.deactivate && row.cause !== "operator" && (
-        <Action {...action("Withhold", "DEACTIVATE_DEVICE", "The device is withheld.")}>
-          <p>New tasks no longer get the device. A task that holds it keeps running.</p>
+      {row.actions.includes("withhold-device") && (
+        <Change change="withhold-device" {...dialog("Withhold")}>
           <Field label="Reason, which all users see" name="reason" />
-        </Action>
+        </Change>
       )}
     </div>
   );
 }
 
-export function Devices(props: { agent: Ref; rows: DeviceRow[]; canHold: boolean }) {
-  const { may } = useSession();
+export function Devices(props: { agent: Ref; rows: DeviceRow[] }) {
   const actions: Column<DeviceRow> = {
     title: "Actions",
     class: "number",
     cell: (row) => <Actions agent={props.agent} row={row} />,
   };
-  const hasActions = props.canHold && (may.deactivate || may.reactivate);
+  const hasActions = props.rows.some((row) => row.actions.length);
   return (
     <Card title="Devices">
       <Table

@@ -26,6 +26,7 @@ def test_only_get_calls_and_known_exceptions_are_marked_read_only_operator_calls
     read_only = {name for name, spec in SPECS.items() if not spec.mutates}
     assert {name for name in read_only if not name.startswith("GET_")} == {
         "CHECK_CONNECTIVITY",
+        "CHECK_DRAIN",
         "CHECK_PLAN",
         "EXPLAIN",
         "INSPECT_HOSTS",
