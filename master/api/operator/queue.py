@@ -24,7 +24,7 @@ _JOBS_TIMEOUT_S: Final = 5.0
 
 
 class QueueCalls:
-    """The handlers of GET_QUEUE and CHECK_DRAIN. `list_jobs` asks the job scheduler for its jobs."""
+    """The handlers of GET_QUEUE and CHECK_DRAIN. `list_jobs` asks the job scheduler."""
 
     def __init__(self, shell: Shell) -> None:
         self._shell = shell
