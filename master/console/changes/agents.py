@@ -160,11 +160,8 @@ async def return_device(form: Form) -> list[str]:
             "the agent forgets the device's past errors and failed tasks",
         ]
     await form.call(call)
-    if left := [
-        each.problem for each in agent.devices if each.name == hold.device and each.problem
-    ]:
-        return [f"{name} stays withheld: {left[0]}"]
-    return [f"{name} is back in service"]
+    problem = next((each.problem for each in agent.devices if each.name == hold.device), "")
+    return [f"{name} stays withheld: {problem}" if problem else f"{name} is back in service"]
 
 
 def _hold(form: Form) -> tuple[pb.DeviceHold, str]:

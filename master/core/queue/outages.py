@@ -96,7 +96,8 @@ class Outages:
             if work.job is not None and work.job.absent_agent not in ("", key):
                 part.detail = ""  # It names another server.
             self._tied[key].append(part)
-        if work.run_state is RunState.WAITING and work.state == "waiting" and not counts:
+        competes = work.run_state is RunState.WAITING and work.state == "waiting"
+        if competes and work.waiting and not counts:
             demand = _Demand.of(work)
             if demand not in self._is_served:
                 active = (each for each in self._c.agents.values() if not each.why_inactive)

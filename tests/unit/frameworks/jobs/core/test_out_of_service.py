@@ -89,11 +89,10 @@ def test_run_is_listed_with_the_server_that_has_its_outputs(world):
     number = world.submit("long", name="train", outputs=["checkpoint"])
     world.run_for(5)
     host = world.alive()[0].host
-    world.act(number, "hold")
-    world.act(number, "requeue")
-    world.run_for(30)
+    world.act(number, "cancel")
+    world.finish(number)
     host.partition()
-    world.act(number, "release")
+    world.act(number, "requeue")
     world.run_for(5)
 
     assert world.get(number)["run_state"] == "waiting"
@@ -101,10 +100,8 @@ def test_run_is_listed_with_the_server_that_has_its_outputs(world):
 
 
 def with_volume(world):
-    host = world.add_host(2, "disk:1000")
-    volume = {"id": "data", "path": "data", "size": 100}
-    world.deploy(service("db", role="db", volumes=[volume]))
-    return host
+    world.deploy(service("db", volume={"id": "db-{index}", "path": "data", "size": "100MB"}))
+    return world.alive()[0].host
 
 
 def test_stopped_service_waits_for_the_server_that_has_its_volume(world):
@@ -150,7 +147,7 @@ def test_sweep_has_the_limits_of_its_first_and_its_last_task(world):
 
 def test_gpu_of_a_gang_member_that_has_exited_is_shown_with_the_gang():
     world = GpuWorld()
-    world.add_gpu_host(2)
+    world.add_gpu_host(2)._core.state.devices.enforced = True
     world.submit("long", instances=2, gpus=1, gang={})
     world.run_for(5)
     world.alive()[0].exit(0)
