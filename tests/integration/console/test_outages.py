@@ -16,12 +16,13 @@ def lab():
     with console_lab() as made:
         made.add_server("gpu1", 2)
         made.submit("ann", "running", name="train", gpus=1, timeout="3h")
+        made.agent_route = f"agent?id={made.agent_id('gpu1')}"
         yield made
 
 
 @pytest.fixture
-def sign_in(connect, lab):
-    def open_tab(name, route="", **options):
+def sign_in(connect):
+    def open_tab(lab, name, route="", **options):
         tab = connect(lab.http_port, "https", ignore_https_errors=True, **options).open(route)
         tab.main.get_by_label("Token or secret").fill(lab.tokens[name])
         tab.press("Sign in")
@@ -46,7 +47,7 @@ def run(lab, *words):
 
 
 def test_drain_dialog_shows_the_commands_dry_run_and_home_ends_the_drain(sign_in, lab, violations):
-    tab = sign_in("admin", f"agent?id={lab.agent_id('gpu1')}")
+    tab = sign_in(lab, "admin", lab.agent_route)
     tab.press("Drain")
     tab.dialog.get_by_label("Deadline").fill("soon")
     expect(dry_run(tab)).to_contain_text("Deadline: 'soon'")
@@ -66,53 +67,61 @@ def test_drain_dialog_shows_the_commands_dry_run_and_home_ends_the_drain(sign_in
     expect(outage(tab, "gpu1")).to_have_count(0)
 
 
-def test_home_shows_the_time_left_on_a_phone(sign_in):
-    tab = sign_in("ann", viewport={"width": 390, "height": 2000})
+def test_home_shows_the_time_left_on_a_phone(sign_in, lab):
+    tab = sign_in(lab, "ann", viewport={"width": 390, "height": 2000})
     work = tab.main.get_by_role("region", name="My work", exact=True)
     expect(work.get_by_text(re.compile("left$")).first).to_be_in_viewport(ratio=1)
 
 
-def test_lost_server_and_its_work_stay_on_home_through_a_master_restart(sign_in, lab, violations):
-    lab.add_server("gpu2", 4)
-    agent_id = lab.agent_id("gpu2")
-    number = lab.submit("ben", "running", name="precious", gpus=3, rerun=False)
-    ben = sign_in("ben")
-    lab.agents[-1].kill()
-    expect(outage(ben, "gpu2")).to_contain_text(re.compile("disconnected.*precious of ben"))
+@pytest.fixture
+def troubled():
+    """A cluster with a job on gpu1, and with gpu2 down for maintenance while a job needs it."""
+    with console_lab() as lab:
+        lab.master.flags["http_port"] = str(lab.http_port)
+        lab.add_server("gpu1", 2)
+        lab.submit("ben", "running", name="precious", gpus=1, rerun=False, timeout="3h")
+        lab.add_server("gpu2", 4)
+        lab.agent_route = f"agent?id={lab.agent_id('gpu1')}"
+        run(lab, "maintenance", "schedule", "--machine", "gpu2", "--duration", "2h")
+        run(lab, "maintenance", "start", "gpu2")
+        lab.submit("ann", "pending", name="large", gpus=4)
+        yield lab
+
+
+def test_outages_stay_on_home_through_a_master_restart_until_an_operator_ends_them(
+    sign_in, troubled, violations
+):
+    lab, ben = troubled, sign_in(troubled, "ben")
+    lost, down = outage(ben, "gpu1"), outage(ben, "gpu2")
+    lab.agents[0].kill()
+    expect(lost).to_contain_text(re.compile("disconnected.*precious of ben"))
 
     lab.restart_master()
 
-    expect(outage(ben, "gpu2")).to_contain_text(re.compile("expected.*precious.*out of contact"))
-    expect(outage(ben, "gpu2")).to_contain_text(re.compile("An operator can.*mesos-py gone gpu2"))
-    expect(outage(ben, "gpu2").get_by_role("button")).to_have_count(0)
+    expect(lost).to_contain_text(re.compile("expected.*precious.*out of contact"))
+    expect(lost).to_contain_text(re.compile("An operator can.*mesos-py gone gpu1"))
+    expect(down).to_contain_text(re.compile("down.*4 gpus.*large of ann.*maintenance stop gpu2"))
+    expect(lost.or_(down).get_by_role("button")).to_have_count(0)
     assert violations(ben) == []
     printed = lab.cli("queue", principal="ben").out.decode()
-    assert f"Affected work: {number} (precious) of ben (out of contact)" in printed
-    outage(ben, "gpu2").get_by_role("link", name=f"#{number} precious").click()
+    assert "Affected work: 1 (precious) of ben (out of contact)" in printed
+    assert "Affected work: 2 (large) of ann (waiting)" in printed
+    lost.get_by_role("link", name="#1 precious").click()
     expect(ben.main.get_by_role("heading", level=1)).to_contain_text("precious")
 
-    admin = sign_in("admin", f"agent?id={agent_id}")
-    admin.shows("has not registered since the master restarted", "precious")
+    admin = sign_in(lab, "admin", lab.agent_route)
+    admin.shows("Out of service", "precious")
     expect(admin.main).not_to_contain_text("No tasks")
-    outage(admin.open(), "gpu2").get_by_role("button", name="Mark as gone").click()
-    expect(dry_run(admin)).to_contain_text(f"count as lost: {number} (precious) of ben")
+    outage(admin.open(), "gpu1").get_by_role("button", name="Mark as gone").click()
+    expect(dry_run(admin)).to_contain_text("count as lost: 1 (precious) of ben")
     admin.confirm("Mark agent as gone")
-    expect(outage(admin, "gpu2")).to_have_count(0)
+    expect(outage(admin, "gpu1")).to_have_count(0)
+    # An agent that is gone kills the task that outlived it, and exits.
+    lab.agents[0].launch().wait()
 
-
-def test_machine_in_maintenance_is_listed_with_the_work_that_needs_it(sign_in, lab):
-    lab.add_server("gpu3", 4)
-    agent_id = lab.agent_id("gpu3")
-    run(lab, "maintenance", "schedule", "--machine", "gpu3", "--duration", "2h")
-    run(lab, "maintenance", "start", "gpu3")
-    lab.submit("ann", "pending", name="large", gpus=4)
-
-    lab.restart_master()
-
-    tab = sign_in("admin", "maintenance")
-    expect(outage(tab, "gpu3")).to_contain_text(re.compile("down.*4 GPUs.*large of ann"))
-    tab.open(f"agent?id={agent_id}").shows("It is down until an operator ends its maintenance")
-    tab.press("End maintenance")
-    expect(dry_run(tab)).to_contain_text("Machine gpu3 leaves the maintenance schedule.")
-    tab.confirm("End the maintenance")
+    outage(admin.open("maintenance"), "gpu2").get_by_role("link", name="gpu2").click()
+    admin.shows("It is down until an operator ends its maintenance")
+    admin.press("End maintenance")
+    expect(dry_run(admin)).to_contain_text("Machine gpu2 leaves the maintenance schedule.")
+    admin.confirm("End the maintenance")
     assert not lab.operator.maintenance_status().down_machines

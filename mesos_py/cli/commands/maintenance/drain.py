@@ -108,7 +108,8 @@ def command(
             client.drain_agent(
                 agent_id, max_grace_s=grace_s, mark_gone=mark_gone, deadline_s=within_s
             )
-    for line in lines:
+    is_idle = found.state == "connected" and not found.running_tasks
+    for line in () if is_idle else lines:
         click.echo(output.printable(f"note: {line}"), err=True)
     click.echo(f"draining agent {agent_id} ({host})")
     if wait:

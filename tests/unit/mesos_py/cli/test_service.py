@@ -156,7 +156,8 @@ def test_waiting_drain_is_described_with_its_work_and_its_end(
     assert "an instance that cannot move runs on" in line
 
 
-def test_drain_wait_reports_progress_until_the_agent_is_drained(agent, looks, cli):
+def test_drain_wait_reports_progress_until_the_agent_is_drained(master, agent, looks, cli):
+    master.drain_lines = ["the drain affects 2 tasks that you may not view"]
     agent.running_tasks = 2
 
     def one_left():
