@@ -55,7 +55,7 @@ async def test_policy_that_is_not_durable_yet_counts_as_a_change(scene):
 async def test_agent_action_is_refused_after_another_drain(scene, name):
     agent_id = scene.world.agent().id
     for earlier in ("DEACTIVATE_AGENT", "DRAIN_AGENT"):
-        seen = (await scene.page("agent", id=agent_id))["revision"]
+        seen = (await scene.page("agent", id=agent_id))["params"]["revision"]
         await act(scene, earlier, seen, agent_id={"value": agent_id})
     with pytest.raises(Conflict, match="has changed"):
         await act(scene, name, seen, agent_id={"value": agent_id})
