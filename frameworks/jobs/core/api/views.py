@@ -25,7 +25,9 @@ type Json = dict[str, Any]
 def summary(s: State, job: Job) -> Json:
     """Return a job's row in the job list."""
     version, spec, stable, live = job.current, job.spec, job.stable, job.attempts.values()
-    ready = len({(each.run, each.index) for each in live if _is_ready(s, each)})
+    # An instance that is out of contact may be dead, although discovery still lists it.
+    known = (each for each in live if each.ready and not progress.is_out_of_contact(s, each))
+    ready = len({(each.run, each.index) for each in known})
     last_run = job.last_run
     next_s, runs = triggers.next_time_s(job), JobProgress(s, job)
     return {
@@ -142,11 +144,6 @@ def _run_state(job: Job, runs: JobProgress, next_s: float | None) -> RunState | 
     return runs.of(last_run).state
 
 
-def _is_ready(s: State, attempt: Attempt) -> bool:
-    """Return whether a task is known to be ready. Discovery lists it until it is unreachable."""
-    return attempt.ready and not progress.is_out_of_contact(s, attempt)
-
-
 def _state(job: Job, runs: JobProgress, ready: int, next_s: float | None) -> str:
     if job.deleting:
         return "deleting"
@@ -231,7 +228,7 @@ def _task(s: State, job: Job, attempt: Attempt) -> Json:
         "run_state": progress.task_state(s, job, attempt),
         "paused_seconds": round(paused_s, 3),
         "version": version.number,
-        "ready": _is_ready(s, attempt),
+        "ready": attempt.ready,
         "canary": trying and version is job.current,
         "ports": {port.name: number for port, number in ports},
         "tcp_ports": {p.name: p.container or n for p, n in ports if n and "tcp" in p.protocols},
