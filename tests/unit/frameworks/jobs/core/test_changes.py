@@ -59,7 +59,7 @@ def test_update_skips_an_unreachable_instance_if_replace_after_is_never():
     world, fields = World(), {"instances": 3, "replace_after": "never"}
     world.deploy(service(**fields))
     world.alive()[0].host.partition()
-    world.until(lambda: world.status()["ready"] == 2)
+    world.until(lambda: any(each["state"] == "unreachable" for each in world.status()["tasks"]))
 
     world.apply(service(command="v2", **fields))
     world.run_for(60)
