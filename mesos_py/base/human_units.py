@@ -20,7 +20,7 @@ def format_duration(seconds: float) -> str:
     return f"{minutes} min {rest} s" if minutes else f"{rest} s"
 
 
-def format_span(seconds: float) -> str:
+def span(seconds: float) -> str:
     """Format a duration in whole seconds, without a second unit that is zero."""
     text = format_duration(max(0, math.ceil(seconds)))
     return text.removesuffix(" 0 s").removesuffix(" 0 min").replace(".0 s", " s")

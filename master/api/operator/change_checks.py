@@ -11,7 +11,7 @@ from master.core.state.records import Framework, Task
 from master.core.tasks import extensions
 from master.jobs.host import JobHost
 from mesos_py.base.clock import Now
-from mesos_py.base.human_units import counted, format_span
+from mesos_py.base.human_units import counted, span
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.model.run_tasks import EFFECTS_PATH
@@ -53,7 +53,7 @@ class ChangeChecks:
         else:
             first = f"this would stop {what} on {agent_name(agent.host.hostname)}"
             if task.launched_wall_s:
-                age = format_span(self._shell.now().wall_s - task.launched_wall_s)
+                age = span(self._shell.now().wall_s - task.launched_wall_s)
                 first += f", which started {age} ago"
         unknown = f"its framework, {shortened(framework.info.name)!r}, may start it again"
         return [first, *(await self._ask_jobs(framework, caller, task=task.task_id) or [unknown])]
@@ -83,7 +83,7 @@ class ChangeChecks:
         added = {
             task: limit_s - limit_of(task.extras) for task, limit_s in wanted.items() if task.extras
         }
-        amount = format_span(round(max(added.values())))
+        amount = span(round(max(added.values())))
         return [
             f"this would add {amount} to the time limit of {counted(len(wanted), 'running task')}",
             f"the time left would be {time_left(wanted, now, added)}",
@@ -100,7 +100,7 @@ def time_left(tasks: Collection[Task], now: Now, added: Mapping[Task, float]) ->
     ]
     # Whole minutes keep a repeated dry run from changing every second.
     spans = [
-        format_span(each if each < 600 else each // 60 * 60) for each in (min(left), max(left))
+        span(each if each < 600 else each // 60 * 60) for each in (min(left), max(left))
     ]
     end = datetime.fromtimestamp(now.wall_s + max(left), UTC)
     return f"{' to '.join(dict.fromkeys(spans))}, until {end:%Y-%m-%d %H:%M} UTC"

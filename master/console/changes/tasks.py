@@ -8,7 +8,7 @@ from master.api.operator.change_checks import time_left
 from master.console import revisions
 from master.console.changes.form import Form
 from master.console.pages import run_tasks
-from mesos_py.base.human_units import counted, format_span
+from mesos_py.base.human_units import counted, span
 from mesos_py.config.types import parse_duration
 from mesos_py.errors import Conflict
 from mesos_py.model.task_states import TASK_RUNNING
@@ -71,6 +71,6 @@ async def extend(form: Form) -> list[str]:
         return await _check(form, call)
     await form.call(call)
     return [
-        f"added {format_span(seconds)} to the time limit of {counted(len(extended), 'task')}",
+        f"added {span(seconds)} to the time limit of {counted(len(extended), 'task')}",
         f"the time left is {time_left(extended, query.operator.now(), {})}",
     ]

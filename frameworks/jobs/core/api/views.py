@@ -25,7 +25,9 @@ type Json = dict[str, Any]
 def summary(s: State, job: Job) -> Json:
     """Return a job's row in the job list."""
     version, spec, stable, live = job.current, job.spec, job.stable, job.attempts.values()
-    ready = len({(each.run, each.index) for each in live if each.ready})
+    # An instance that is out of contact may be dead, although discovery still lists it.
+    known = (each for each in live if each.ready and not progress.is_out_of_contact(s, each))
+    ready = len({(each.run, each.index) for each in known})
     last_run = job.last_run
     next_s, runs = triggers.next_time_s(job), JobProgress(s, job)
     return {

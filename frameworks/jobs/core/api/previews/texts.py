@@ -11,7 +11,7 @@ from frameworks.jobs.core.state.records import Attempt
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
 from frameworks.jobs.core.submissions.progress import is_out_of_contact
-from mesos_py.base.human_units import counted, format_span, listed
+from mesos_py.base.human_units import counted, span, listed
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import shortened
 
@@ -56,7 +56,7 @@ def _where(tasks: Sequence[Attempt]) -> str:
 
 def _age(s: State, tasks: Sequence[Attempt]) -> str:
     which = "which" if len(tasks) == 1 else "of which the oldest"
-    return f"{which} started {format_span(s.now.wall_s - min(e.start_s for e in tasks))} ago"
+    return f"{which} started {span(s.now.wall_s - min(e.start_s for e in tasks))} ago"
 
 
 def abandoned_tasks(lost: Sequence[Attempt]) -> list[str]:

@@ -28,9 +28,20 @@ export function startText(row: Entry): string {
   return `${when} ${period(row.start_time! - now())}`;
 }
 
+/** Show the time left, which is a range if the tasks reach their limits at different times. */
+function timeLeft({ first_end_time, end_time }: Entry) {
+  const first = first_end_time && period(first_end_time - now());
+  const isRange = first && first !== (end_time && period(end_time - now()));
+  return (
+    <>
+      {isRange && `${first} to `}
+      <TimeLeft until={end_time} />
+    </>
+  );
+}
+
 function timing(row: Entry) {
-  if (!["held", "waiting", "starting"].includes(row.run_state))
-    return <TimeLeft until={row.end_time} />;
+  if (!["held", "waiting", "starting"].includes(row.run_state)) return timeLeft(row);
   if (!row.start_time) return row.time_limit ? `asks for ${period(row.time_limit)}` : "–";
   return `starts ${startText(row)}`;
 }
@@ -51,7 +62,7 @@ const GPU_USE: Column<Entry> = {
 };
 
 export const WorkTable = ({ entries, own }: { entries: Entries; own?: boolean }) => (
-  <>
+  <div class="work">
     <Table
       rows={entries.rows}
       note={(row) => row.reason}
@@ -71,5 +82,5 @@ export const WorkTable = ({ entries, own }: { entries: Entries; own?: boolean })
         <code>mesos-py queue</code> lists the rest.
       </p>
     )}
-  </>
+  </div>
 );
