@@ -312,9 +312,10 @@ class Console:
         }
 
     async def _call(self, query: Query, body: bytes) -> Json:
+        """Make a call of the plan editor, which shows its own dry run."""
         call = read_call(Media.JSON, body)
         spec = spec_of(call)
-        if not spec.in_console:
+        if call.type not in (op.Call.GET_PLAN, op.Call.CHECK_PLAN, op.Call.APPLY_PLAN):
             raise InvalidValue("type", op.Call.Type.Name(call.type), "is not a call of the console")
         try:
             response = await query.operator.answer(

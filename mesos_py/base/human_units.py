@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 from typing import Final
 
-_MAX_LISTED: Final = 10
+MAX_LISTED: Final = 8
 
 
 def format_duration(seconds: float) -> str:
@@ -26,14 +26,14 @@ def span(seconds: float) -> str:
     return text.removesuffix(" 0 s").removesuffix(" 0 min").replace(".0 s", " s")
 
 
-def counted(count: int, noun: str) -> str:
+def counted(count: int, noun: str = "task") -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
 
 
-def listed(texts: Sequence[str], most: int = _MAX_LISTED) -> str:
+def listed(texts: Sequence[str]) -> str:
     """Join the first few texts for a message, and count the rest."""
-    more = f" and {len(texts) - most} more" if len(texts) > most else ""
-    return ", ".join(texts[:most]) + more
+    more = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
+    return ", ".join(texts[:MAX_LISTED]) + more
 
 
 def format_size(size_bytes: int) -> str:

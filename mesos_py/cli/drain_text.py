@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from mesos_py.base.human_units import counted
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import queue_text
 from mesos_py.cli.output import Row
@@ -30,10 +31,6 @@ def read_work(client: OperatorClient) -> tuple[Sequence[Task], Sequence[Row]]:
         return tasks, queue_text.fetch(client)["entries"]
     except Refused:
         return [], []
-
-
-def counted(count: int, noun: str = "task") -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
 
 
 def names(tasks: Iterable[Task], entries: Sequence[Row]) -> str:

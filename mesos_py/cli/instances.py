@@ -8,9 +8,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from mesos_py.base.human_units import MAX_LISTED, listed
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import find, history, work
-from mesos_py.cli.names import MAX_LISTED, listed
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID, Resolution, TaskKey, Work

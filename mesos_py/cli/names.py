@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from mesos_py.base.human_units import listed
 from mesos_py.errors import Conflict, NotFound
-
-MAX_LISTED: Final = 8
 
 
 class Named(NamedTuple):
@@ -55,12 +54,6 @@ def _ambiguous(kind: str, text: str, found: list[Named]) -> Conflict:
         name=text,
         ids=[each.id for each in found],
     )
-
-
-def listed(texts: Sequence[str]) -> str:
-    """Join the first few choices for a message, and count the rest."""
-    more = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
-    return ", ".join(texts[:MAX_LISTED]) + more
 
 
 def tail(full_id: str) -> str:

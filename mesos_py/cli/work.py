@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from mesos_py.cli.names import listed
+from mesos_py.base.human_units import listed
 from mesos_py.errors import Conflict, NotFound
 from mesos_py.model.work_names import RESOLVE_PATH, Kind, Resolution, Work
 

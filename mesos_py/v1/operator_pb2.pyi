@@ -107,6 +107,7 @@ class Call(_message.Message):
         REACTIVATE_DEVICE: Call._Type.ValueType  # 1021
         CHECK_CONNECTIVITY: Call._Type.ValueType  # 1022
         INSPECT_HOSTS: Call._Type.ValueType  # 1026
+        CHECK_DRAIN: Call._Type.ValueType  # 1027
         CHECK_ROLES: Call._Type.ValueType  # 1036
         CHECK_CHANGE: Call._Type.ValueType  # 1040
 
@@ -174,6 +175,7 @@ class Call(_message.Message):
     REACTIVATE_DEVICE: Call.Type.ValueType  # 1021
     CHECK_CONNECTIVITY: Call.Type.ValueType  # 1022
     INSPECT_HOSTS: Call.Type.ValueType  # 1026
+    CHECK_DRAIN: Call.Type.ValueType  # 1027
     CHECK_ROLES: Call.Type.ValueType  # 1036
     CHECK_CHANGE: Call.Type.ValueType  # 1040
 
@@ -819,6 +821,42 @@ class Call(_message.Message):
         def WhichOneof(self, oneof_group: _WhichOneofArgType__no_deadline) -> _WhichOneofReturnType__no_deadline | None: ...
 
     @_typing.final
+    class CheckDrain(_message.Message):
+        """Asks what `mesos-py drain` would do. As there, unset fields keep the settings of a drain that is
+        under way, and a new drain has no deadline by default.
+        """
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        AGENT_ID_FIELD_NUMBER: _builtins.int
+        DEADLINE_SECONDS_FIELD_NUMBER: _builtins.int
+        MARK_GONE_FIELD_NUMBER: _builtins.int
+        deadline_seconds: _builtins.float
+        """Infinity removes the deadline."""
+        mark_gone: _builtins.bool
+        @_builtins.property
+        def agent_id(self) -> _types_pb2.AgentID: ...
+        def __init__(
+            self,
+            *,
+            agent_id: _types_pb2.AgentID | None = ...,
+            deadline_seconds: _builtins.float | None = ...,
+            mark_gone: _builtins.bool | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_seconds", b"_deadline_seconds", "_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "deadline_seconds", b"deadline_seconds", "mark_gone", b"mark_gone"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_seconds", b"_deadline_seconds", "_mark_gone", b"_mark_gone", "agent_id", b"agent_id", "deadline_seconds", b"deadline_seconds", "mark_gone", b"mark_gone"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__deadline_seconds: _TypeAlias = _typing.Literal["deadline_seconds"]  # noqa: Y015
+        _WhichOneofArgType__deadline_seconds: _TypeAlias = _typing.Literal["_deadline_seconds", b"_deadline_seconds"]  # noqa: Y015
+        _WhichOneofReturnType__mark_gone: _TypeAlias = _typing.Literal["mark_gone"]  # noqa: Y015
+        _WhichOneofArgType__mark_gone: _TypeAlias = _typing.Literal["_mark_gone", b"_mark_gone"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__deadline_seconds) -> _WhichOneofReturnType__deadline_seconds | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__mark_gone) -> _WhichOneofReturnType__mark_gone | None: ...
+
+    @_typing.final
     class DeactivateAgent(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -910,6 +948,7 @@ class Call(_message.Message):
     EXTEND_TASKS_FIELD_NUMBER: _builtins.int
     DEACTIVATE_DEVICE_FIELD_NUMBER: _builtins.int
     REACTIVATE_DEVICE_FIELD_NUMBER: _builtins.int
+    CHECK_DRAIN_FIELD_NUMBER: _builtins.int
     CHECK_ROLES_FIELD_NUMBER: _builtins.int
     CHECK_CHANGE_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
@@ -988,6 +1027,8 @@ class Call(_message.Message):
     @_builtins.property
     def reactivate_device(self) -> _types_pb2.DeviceHold: ...
     @_builtins.property
+    def check_drain(self) -> Global___Call.CheckDrain: ...
+    @_builtins.property
     def check_roles(self) -> Global___Call.UpdateRoles: ...
     @_builtins.property
     def check_change(self) -> Global___Call.CheckChange: ...
@@ -1032,12 +1073,13 @@ class Call(_message.Message):
         extend_tasks: _queue_pb2.Extensions | None = ...,
         deactivate_device: _types_pb2.DeviceHold | None = ...,
         reactivate_device: _types_pb2.DeviceHold | None = ...,
+        check_drain: Global___Call.CheckDrain | None = ...,
         check_roles: Global___Call.UpdateRoles | None = ...,
         check_change: Global___Call.CheckChange | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "deactivate_device", b"deactivate_device", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "extend_tasks", b"extend_tasks", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "reactivate_device", b"reactivate_device", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_drain", b"check_drain", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "deactivate_device", b"deactivate_device", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "extend_tasks", b"extend_tasks", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "reactivate_device", b"reactivate_device", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "deactivate_device", b"deactivate_device", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "extend_tasks", b"extend_tasks", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "reactivate_device", b"reactivate_device", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "agent_filter", b"agent_filter", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_drain", b"check_drain", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "deactivate_device", b"deactivate_device", "delete_advance_reservation", b"delete_advance_reservation", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "extend_tasks", b"extend_tasks", "get_plan", b"get_plan", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "reactivate_device", b"reactivate_device", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "signal_task", b"signal_task", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
@@ -1090,6 +1132,7 @@ class Response(_message.Message):
         GET_QUEUE: Response._Type.ValueType  # 1018
         CHECK_CONNECTIVITY: Response._Type.ValueType  # 1022
         INSPECT_HOSTS: Response._Type.ValueType  # 1026
+        CHECK_DRAIN: Response._Type.ValueType  # 1027
         CHECK_ROLES: Response._Type.ValueType  # 1036
         CHECK_CHANGE: Response._Type.ValueType  # 1040
 
@@ -1129,8 +1172,29 @@ class Response(_message.Message):
     GET_QUEUE: Response.Type.ValueType  # 1018
     CHECK_CONNECTIVITY: Response.Type.ValueType  # 1022
     INSPECT_HOSTS: Response.Type.ValueType  # 1026
+    CHECK_DRAIN: Response.Type.ValueType  # 1027
     CHECK_ROLES: Response.Type.ValueType  # 1036
     CHECK_CHANGE: Response.Type.ValueType  # 1040
+
+    @_typing.final
+    class CheckDrain(_message.Message):
+        """One line for each effect of the drain."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        LINES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def lines(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        def __init__(
+            self,
+            *,
+            lines: _abc.Iterable[_builtins.str] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -2131,6 +2195,7 @@ class Response(_message.Message):
     GET_QUEUE_FIELD_NUMBER: _builtins.int
     CHECK_CONNECTIVITY_FIELD_NUMBER: _builtins.int
     INSPECT_HOSTS_FIELD_NUMBER: _builtins.int
+    CHECK_DRAIN_FIELD_NUMBER: _builtins.int
     CHECK_ROLES_FIELD_NUMBER: _builtins.int
     CHECK_CHANGE_FIELD_NUMBER: _builtins.int
     MASTER_LIST_FIELD_NUMBER: _builtins.int
@@ -2202,6 +2267,8 @@ class Response(_message.Message):
     @_builtins.property
     def inspect_hosts(self) -> _inspection_pb2.Report: ...
     @_builtins.property
+    def check_drain(self) -> Global___Response.CheckDrain: ...
+    @_builtins.property
     def check_roles(self) -> Global___Response.CheckRoles: ...
     @_builtins.property
     def check_change(self) -> Global___Response.CheckChange: ...
@@ -2246,13 +2313,14 @@ class Response(_message.Message):
         get_queue: _queue_pb2.Queue | None = ...,
         check_connectivity: _connectivity_pb2.Report | None = ...,
         inspect_hosts: _inspection_pb2.Report | None = ...,
+        check_drain: Global___Response.CheckDrain | None = ...,
         check_roles: Global___Response.CheckRoles | None = ...,
         check_change: Global___Response.CheckChange | None = ...,
         master_list: _types_pb2.SignedMasterList | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_connectivity", b"check_connectivity", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "inspect_hosts", b"inspect_hosts", "master_list", b"master_list"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_connectivity", b"check_connectivity", "check_drain", b"check_drain", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "inspect_hosts", b"inspect_hosts", "master_list", b"master_list"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_connectivity", b"check_connectivity", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "inspect_hosts", b"inspect_hosts", "master_list", b"master_list", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_registry", b"accept_registry", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_change", b"check_change", "check_connectivity", b"check_connectivity", "check_drain", b"check_drain", "check_plan", b"check_plan", "check_roles", b"check_roles", "create_advance_reservation", b"create_advance_reservation", "explain", b"explain", "get_advance_reservations", b"get_advance_reservations", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_queue", b"get_queue", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_task_history", b"get_task_history", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_usage_report", b"get_usage_report", "get_version", b"get_version", "get_weights", b"get_weights", "inspect_hosts", b"inspect_hosts", "master_list", b"master_list", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

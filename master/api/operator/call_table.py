@@ -66,7 +66,6 @@ class CallSpec:
         large: Whether HTTP clients with the same view permissions share one response.
         asynchronous: Whether agents apply the call later, so that HTTP answers 202.
         errors_as_400: Whether HTTP reports NotFound and Conflict as 400, as Mesos does.
-        in_console: Whether the web console may make the call.
         while_suspect: Whether the call may change the cluster while the registry seems outdated.
     """
 
@@ -81,7 +80,6 @@ class CallSpec:
     large: bool = False
     asynchronous: bool = False
     errors_as_400: bool = False
-    in_console: bool = False
     while_suspect: bool = False
 
 
@@ -217,7 +215,6 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         lambda service, call, _: service.roles.update_roles(call),
         requires=permissions.role_changes,
         mutates=True,
-        in_console=True,
     ),
     op.Call.CHECK_ROLES: CallSpec(
         lambda service, call, caller: service.roles.check_roles(call, caller),
@@ -229,7 +226,6 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.for_all_roles(Action.VIEW_ROLES, Action.GET_QUOTAS),
         mutates=False,
         payload_optional=True,
-        in_console=True,
     ),
     op.Call.GET_PLAN_STATUS: CallSpec(
         lambda service, _, caller: service.plans.get_status(Visibility(caller)),
@@ -240,14 +236,12 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         lambda service, call, caller: service.plans.check(call, Visibility(caller)),
         requires=permissions.for_all_roles(Action.VIEW_ROLES, Action.GET_QUOTAS),
         mutates=False,
-        in_console=True,
     ),
     op.Call.APPLY_PLAN: CallSpec(
         lambda service, call, caller: service.plans.apply(call, caller),
         requires=permissions.for_all_roles(Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS),
         mutates=True,
         audit_as=permissions.plan_digest,
-        in_console=True,
     ),
     op.Call.GET_SECURITY_POLICY: CallSpec(
         lambda service, _, caller: service.security_policy.get(caller),
@@ -276,13 +270,11 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.checked_by_handler,
         mutates=True,
         errors_as_400=True,
-        in_console=True,
     ),
     op.Call.KILL_TASK: CallSpec(
         lambda service, call, caller: service.changes.kill_task(call, caller),
         requires=permissions.checked_by_handler,
         mutates=True,
-        in_console=True,
     ),
     op.Call.SIGNAL_TASK: CallSpec(
         lambda service, call, caller: service.changes.signal_task(call, caller),
@@ -372,33 +364,28 @@ CALLS: Final[Mapping[int, CallSpec]] = {
         requires=permissions.draining,
         mutates=True,
         errors_as_400=True,
-        in_console=True,
     ),
     op.Call.DEACTIVATE_AGENT: CallSpec(
         lambda service, call, _: service.maintenance.deactivate(call),
         requires=permissions.always(Action.DEACTIVATE_AGENTS),
         mutates=True,
         errors_as_400=True,
-        in_console=True,
     ),
     op.Call.DEACTIVATE_DEVICE: CallSpec(
         lambda service, call, caller: service.changes.hold_device(call, caller),
         requires=permissions.always(Action.DEACTIVATE_AGENTS),
         mutates=True,
-        in_console=True,
     ),
     op.Call.REACTIVATE_DEVICE: CallSpec(
         lambda service, call, caller: service.changes.hold_device(call, caller),
         requires=permissions.always(Action.REACTIVATE_AGENTS),
         mutates=True,
-        in_console=True,
     ),
     op.Call.REACTIVATE_AGENT: CallSpec(
         lambda service, call, _: service.maintenance.reactivate(call),
         requires=permissions.always(Action.REACTIVATE_AGENTS),
         mutates=True,
         errors_as_400=True,
-        in_console=True,
     ),
     op.Call.MARK_AGENT_GONE: CallSpec(
         lambda service, call, _: service.maintenance.mark_gone(call),

@@ -42,7 +42,9 @@ class ChangeChecks:
         else:
             reason = "must have exactly one of kill_task, teardown and extend_tasks"
             raise InvalidValue("check_change", ", ".join(given), reason)
-        return op.Response(type=op.Response.CHECK_CHANGE, check_change=op.Response.CheckChange(lines=lines))
+        return op.Response(
+            type=op.Response.CHECK_CHANGE, check_change=op.Response.CheckChange(lines=lines)
+        )
 
     async def _kill(self, wanted: op.Call.KillTask, caller: Caller) -> list[str]:
         c, task = self._shell.core.cluster, self._changes.task_to_kill(wanted, caller)
@@ -99,8 +101,6 @@ def time_left(tasks: Collection[Task], now: Now, added: Mapping[Task, float]) ->
         if task.extras is not None
     ]
     # Whole minutes keep a repeated dry run from changing every second.
-    spans = [
-        span(each if each < 600 else each // 60 * 60) for each in (min(left), max(left))
-    ]
+    spans = [span(each if each < 600 else each // 60 * 60) for each in (min(left), max(left))]
     end = datetime.fromtimestamp(now.wall_s + max(left), UTC)
     return f"{' to '.join(dict.fromkeys(spans))}, until {end:%Y-%m-%d %H:%M} UTC"

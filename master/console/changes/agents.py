@@ -10,8 +10,9 @@ from master.console.changes.form import Form
 from master.core.agents import devices, draining
 from master.core.queue import servers
 from master.core.queue.listing import title
-from master.core.queue.servers import Server, counted
+from master.core.queue.servers import Server
 from master.core.state.machines import format_machine
+from mesos_py.base.human_units import counted
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.config.types import duration_s
 from mesos_py.errors import InvalidValue

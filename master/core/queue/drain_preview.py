@@ -12,13 +12,12 @@ from typing import Final
 from master.core.agents import draining
 from master.core.queue import servers
 from master.core.queue.listing import Listing, title
-from master.core.queue.servers import counted
 from master.core.queue.work import Work
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Task
 from master.core.tasks.services import batch_tasks, service_instances
 from mesos_py.base.clock import Now
-from mesos_py.base.human_units import span
+from mesos_py.base.human_units import counted, span
 from mesos_py.model.drains import DrainOptions
 from mesos_py.resources import Resources
 from mesos_py.resources.gpu_surplus import surplus_of

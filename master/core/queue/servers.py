@@ -14,7 +14,7 @@ from master.core.state.records import Agent
 from master.core.state.windows import maintenance_times
 from master.core.tasks.services import batch_tasks, service_instances
 from mesos_py.base.clock import Now
-from mesos_py.base.human_units import span
+from mesos_py.base.human_units import counted, span
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import Conflict, NotFound
 from mesos_py.model.drains import deadline_of
@@ -113,10 +113,6 @@ def actions_of(c: Cluster, server: Server) -> list[str]:
     if server.state in OUT_OF_CONTACT:
         found.append("gone")
     return found
-
-
-def counted(count: int, noun: str = "task") -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
 
 
 def reason_of(c: Cluster, server: Server, now: Now) -> str:

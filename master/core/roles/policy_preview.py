@@ -14,6 +14,7 @@ from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework, Task
 from master.core.tasks import idle_gpus
 from mesos_py.base.clock import Now
+from mesos_py.base.human_units import counted
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.time_limits import limits_in, obeys_limits
@@ -97,7 +98,7 @@ class _Preview:
                 continue
             name = f"{wait.need.name or framework.info.name!r} of {self._c.user_of(framework)}"
             if placed > was_placed:
-                yield f"the waiting work {name} could start {_counted(placed)}"
+                yield f"the waiting work {name} could start {counted(placed)}"
             elif placed < wait.count and (placed < was_placed or reason != old_reason):
                 why = self._disclosure.text(reason) or "it waits for resources"
                 yield f"the waiting work {name} would be held back: {why}"
@@ -152,7 +153,7 @@ class _Preview:
                 amounts = scalars_in_words(excess)
                 yield f"the tasks of {user} hold {amounts}, above the limit per user; {outcome}"
             elif new.user_jobs is not None and jobs[user] > new.user_jobs:
-                count = _counted(jobs[user], "job")
+                count = counted(jobs[user], "job")
                 yield f"user {user} runs {count}, above the cap per user; {outcome}"
 
     def _longer_tasks(self, role: str) -> Iterator[str]:
@@ -164,7 +165,7 @@ class _Preview:
             return is_limited and limits is not None and not limits.allows(total_s)
 
         if count := sum(is_under(t.role, role) and outlasts(t) for _, t in self._running()):
-            yield f"the new maximum time limit does not shorten {_counted(count)} already running"
+            yield f"the new maximum time limit does not shorten {counted(count)} already running"
 
     def _idle_tasks(self, role: str) -> Iterator[str]:
         c = self._c
@@ -190,7 +191,7 @@ class _Preview:
         others = (task for _, task in self._running() if not is_under(task.role, role))
         if count := sum(task.agent_id in agent_ids for task in others):
             yield (
-                f"other roles have {_counted(count)} on the newly dedicated agents; running tasks "
+                f"other roles have {counted(count)} on the newly dedicated agents; running tasks "
                 "stay, but those roles could start nothing more there"
             )
         if unknown := policies.unknown_agents(c, RolePolicy(agents=added)):
@@ -215,10 +216,6 @@ def _above(amounts: Mapping[str, int], others: Mapping[str, int]) -> dict[str, i
 
 def _over_limit(held: Mapping[str, int], limit: Mapping[str, int]) -> dict[str, int]:
     return _above({name: held.get(name, 0) for name in limit}, limit)
-
-
-def _counted(count: int, noun: str = "task") -> str:
-    return f"{count} {noun}" + "s" * (count != 1)
 
 
 def _listed(findings: Iterable[str]) -> list[str]:

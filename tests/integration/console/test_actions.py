@@ -178,11 +178,10 @@ def test_the_console_uses_the_logins_acls_and_audit_log_of_the_api(connect, tmp_
         tab.follow("north")
         tab.shows("On offer")
         expect(tab.main.get_by_role("button", name="Drain")).to_have_count(0)
-        agent = {"agent_id": {"value": cluster.agent_id("north")}}
-        drain = {"type": "DRAIN_AGENT", "drain_agent": agent}
+        drain = f"/ui/api/change?change=drain&id={cluster.agent_id('north')}&request_id=r"
         headers = {"X-Requested-With": "test", "Authorization": f"Bearer {tokens['alice']}"}
         status, text = request(
-            cluster.anonymous(), cluster.http_port, "/ui/api/call", drain, headers=headers
+            cluster.anonymous(), cluster.http_port, drain, b"{}", headers=headers
         )
         assert (status, b"alice" in text) == (403, True)
         tab.page.get_by_role("button", name="Sign out").click()

@@ -7,7 +7,6 @@ from playwright.sync_api import expect
 
 from tests.kit.console_lab import console_lab
 from tests.kit.nvml import A100
-from tests.kit.security import request
 from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs("chromium", "root", "gcc")

@@ -231,9 +231,7 @@ def test_failed_run_is_repeated_with_its_scheduled_time(tab, client):
 
 
 @pytest.mark.extended
-def test_list_starts_empty_and_pages_1000_jobs_by_keyboard(
-    connect, violations, tmp_path
-):
+def test_list_starts_empty_and_pages_1000_jobs_by_keyboard(connect, violations, tmp_path):
     with new_cluster(tmp_path) as cluster, JobClient(cluster.address) as client:
         tab = connect(port_of(cluster)).open()
         tab.shows("Home")
@@ -305,7 +303,9 @@ def test_tenant_sees_and_changes_only_its_own_jobs(connect, tmp_path):
         tab.open("job?name=of-bob").shows("Not found")
         tab.open("job?name=of-admin").shows("Owneradmin")
         expect(tab.main.get_by_role("button", name="Stop")).to_have_count(0)
-        path = f"/ui/api/change?change=job&name=of-admin&action=stop&revision={prefix}+1&request_id=r"
+        path = (
+            f"/ui/api/change?change=job&name=of-admin&action=stop&revision={prefix}+1&request_id=r"
+        )
         script, alice = {"X-Requested-With": "test"}, cluster.identity("alice")
         _, text = request(alice, cluster.http_port, path, b"{}", headers=script)
         assert b"not authorized" in text

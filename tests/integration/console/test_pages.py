@@ -192,6 +192,7 @@ def test_cross_site_console_requests_are_refused_even_with_authentication_off(cl
         return request(Identity(), cluster.http_port, path, body, headers=headers)[0]
 
     foreign = {"Origin": "http://other.invalid"}
+    assert status("/ui/api/change?change=teardown", b"{}", {}) == 403
     assert status("/ui/api/call", call, {}) == 403
     assert status("/ui/api/tasks", None, {}) == 403
     assert status("/ui/api/call", call, SCRIPT | foreign) == 403

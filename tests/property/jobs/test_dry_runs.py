@@ -32,7 +32,10 @@ class DryHistory(History):
         """Submit work that often depends on recent work."""
         outcome = self.random.choice(["success", "success", "failure", "any"])
         parents = self.random.sample(self.numbers[-3:], min(1, len(self.numbers)))
-        after = [{"number": n, "index": self.random.choice([None, 0]), "outcome": outcome} for n in parents]
+        after = [
+            {"number": n, "index": self.random.choice([None, 0]), "outcome": outcome}
+            for n in parents
+        ]
         body = self.random.choice([{}, {}, {"hold": True}])
         after = after if self.random.random() < 0.6 else []
         self.numbers.append(self.world.submit(body=body, after=after, **self.fields()))
@@ -50,7 +53,9 @@ class DryHistory(History):
         super().run_named()
         self.world.until(lambda: True)
         submitted = self.world.get(self.numbers[-1])["job"]
-        job = self.random.choice([e for e in (*NAMES, "web") if e in self.world.names()] + [submitted])
+        job = self.random.choice(
+            [e for e in (*NAMES, "web") if e in self.world.names()] + [submitted]
+        )
         offered = self.world.shell.peek(f"/jobs/{job}", actions="true")["actions"]
         name = self.random.choice([*OF_JOB, *(e for e in offered * 3 if e in OF_JOB)])
         action, body = OF_JOB[name]
@@ -74,16 +79,17 @@ class DryHistory(History):
         assert self.snapshot() == before
         if "being loaded" in str(dry):
             return None
-        try:
-            real = self.world.request("POST", path, body)
-        except MesosPyError as error:
-            assert (str(dry), is_offered) == (str(error), False)
+        if isinstance(dry, MesosPyError):
+            assert (str(self.send(path, body)), is_offered) == (str(dry), False)
             return None
+        real = self.world.request("POST", path, body)
         assert dry["effects"]
         assert dry.get("count") in (None, real.get("count"))
         if is_offered:
             self.tried.add(name)
-            assert name in ("release", "scale", "rollback") or (real.get("count", 1) and real.get("changed", True))
+            assert name in ("release", "scale", "rollback") or (
+                real.get("count", 1) and real.get("changed", True)
+            )
         return dry["effects"]
 
     def check_followers(self, number, effects):
@@ -102,7 +108,11 @@ class DryHistory(History):
         peek = self.world.shell.peek
         rows = peek("/jobs:runs", limit="200")["rows"]
         states = {each["number"]: each["run_state"] for each in peek("/submissions")["submissions"]}
-        states |= {e["name"]: e["run_state"] or e["state"] for e in peek("/jobs")["jobs"] if not e["submission"]}
+        states |= {
+            e["name"]: e["run_state"] or e["state"]
+            for e in peek("/jobs")["jobs"]
+            if not e["submission"]
+        }
         assert sorted((str(e.get("number", e["name"])), e["state"]) for e in rows) == sorted(
             (str(key), state) for key, state in states.items()
         )

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
 
 from frameworks.jobs.protocol import job_path
+from mesos_py.base.human_units import listed
 from mesos_py.cli import work
-from mesos_py.cli.names import listed
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.model.work_names import NUMBER, Work
 

@@ -97,11 +97,6 @@ export function post<T>(name: string, body: object, params: Params = {}): Promis
   return request(name, params, POST_TIMEOUT_MS, JSON.stringify(body));
 }
 
-/** Make an operator call. A change needs the `revision` of its object that the user has seen. */
-export function call<T>(type: string, payload: object, revision?: string): Promise<T> {
-  return post("call", { type, [type.toLowerCase()]: payload }, { revision });
-}
-
 export function asError(error: unknown): ApiError {
   return error instanceof ApiError ? error : new ApiError(0, String(error));
 }

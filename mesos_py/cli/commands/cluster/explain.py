@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
+from mesos_py.base.human_units import listed
 from mesos_py.cli import completers, output, queue_text, work
-from mesos_py.cli.names import listed, tail
+from mesos_py.cli.names import tail
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES

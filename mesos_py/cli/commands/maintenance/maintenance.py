@@ -9,6 +9,7 @@ from typing import IO, TYPE_CHECKING
 
 import click
 
+from mesos_py.base.human_units import counted
 from mesos_py.cli import output
 from mesos_py.cli.commands.maintenance import evacuation
 from mesos_py.cli.options import DURATION, json_option, with_master
@@ -180,7 +181,7 @@ def _empty_agents(client: OperatorClient, named: list[MachineID], within_s: floa
         if waiting := [a for a in connected if drain_text.is_waiting(a)]:
             return " ".join(map(progress.describe, waiting))
         if count := sum(a.running_tasks for a in connected):
-            return f"{drain_text.counted(count)} to exit"
+            return f"{counted(count)} to exit"
         # An agent that restarts or loses its connection during a long wait keeps its tasks.
         for each in left:
             is_away = each.state != "connected" and each.agent_info.id.value in busy

@@ -49,7 +49,9 @@ def test_everything_that_is_left_out_or_cut_short_is_listed():
     )
 
     assert found.namelist() == ["run/7/log", "run/INCOMPLETE.txt"]
-    assert [each.split(":")[0] for each in found.read("run/INCOMPLETE.txt").decode().splitlines()] == [
+    assert [
+        each.split(":")[0] for each in found.read("run/INCOMPLETE.txt").decode().splitlines()
+    ] == [
         "7/log",
         "7/pipe",
         "7/keys",

@@ -21,17 +21,17 @@ def send(scene):
 
 
 async def test_request_that_is_sent_again_gets_the_first_reply(send, monkeypatch):
-    calls, may_end = [], asyncio.Event()
+    calls, has_begun, may_end = [], asyncio.Event(), asyncio.Event()
 
     async def count(form):
         calls.append(form.is_dry)
+        has_begun.set()
         await may_end.wait()
         return [f"call {len(calls)}"]
 
     monkeypatch.setitem(table.CHANGES, "count", count)
     lost = asyncio.create_task(send("count", request_id="a"))
-    while not calls:
-        await asyncio.sleep(0)
+    await has_begun.wait()
     lost.cancel()
     may_end.set()
 
@@ -62,7 +62,9 @@ async def test_dry_runs_of_kill_and_teardown_stop_nothing(scene, send):
     task = await scene.page("task", id="t")
     revision = (await scene.page("framework", id=framework.id))["revision"]
 
-    kill = await send("kill", framework=framework.id, id="t", revision=task["revision"], dry_run="true")
+    kill = await send(
+        "kill", framework=framework.id, id="t", revision=task["revision"], dry_run="true"
+    )
     teardown = await send("teardown", id=framework.id, revision=revision, dry_run="true")
 
     assert kill[0].startswith("This would stop task 't' on ")

@@ -40,7 +40,9 @@ EVERY_FIELD = {
 async def submit(scene, role, fields, *, dry=False, caller=UNRESTRICTED, revision=None):
     rows = (await scene.page("roles", name=role))["rows"]
     revision = revision or (rows[0]["revision"] if rows else "none")
-    query = scene.query(change="set-policy", role=role, revision=revision, dry_run="true" * dry, request_id="r")
+    query = scene.query(
+        change="set-policy", role=role, revision=revision, dry_run="true" * dry, request_id="r"
+    )
     query = dataclasses.replace(query, view=Visibility(caller))
     return (await Changes().handle(query, json.dumps(fields).encode()))["lines"]
 

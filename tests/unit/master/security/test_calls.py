@@ -200,8 +200,8 @@ async def test_failed_volume_call_reveals_nothing_about_a_hidden_role(scene):
 @pytest.mark.parametrize("hidden", [Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS])
 async def test_console_answers_for_a_hidden_task_as_for_an_unknown_one(scene, hidden):
     def kill(framework=scene.framework.id, task="live-task"):
-        ids = {"framework_id": {"value": framework}, "task_id": {"value": task}}
-        return scene.post("/ui/api/call?revision=stale", {"type": "KILL_TASK", "kill_task": ids})
+        query = f"change=kill&framework={framework}&id={task}&revision=stale&request_id=r"
+        return scene.post(f"/ui/api/change?{query}", {})
 
     def show(framework=scene.framework.id, task="live-task"):
         return scene.get(f"/ui/api/task?framework={framework}&id={task}")

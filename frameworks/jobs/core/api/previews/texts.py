@@ -11,7 +11,7 @@ from frameworks.jobs.core.state.records import Attempt
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import Submission
 from frameworks.jobs.core.submissions.progress import is_out_of_contact
-from mesos_py.base.human_units import counted, span, listed
+from mesos_py.base.human_units import counted, listed, span
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import shortened
 

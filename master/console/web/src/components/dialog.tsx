@@ -106,31 +106,15 @@ export function Confirm(props: ConfirmProps & { onClose: () => void }) {
   );
 }
 
-/** A button that opens a confirmation, which is blocked if `revision` changes while it is open. */
-export function Action(props: ConfirmProps & { label: string; name?: string; revision?: string }) {
-  // The action applies to what the page showed at the click, whatever is polled later.
-  const [opened, setOpened] = useState<typeof props | null>(null);
-  const isStale = opened?.revision !== props.revision;
+/** A button that asks before an action that stays in the page, such as an edit of a draft. */
+export function Action(props: ConfirmProps & { label: string }) {
+  const [isOpen, setOpen] = useState(false);
   return (
     <>
-      <button
-        class={props.danger ? "caution" : ""}
-        aria-label={props.name}
-        onClick={() => setOpened(props)}
-      >
+      <button class={props.danger ? "caution" : ""} onClick={() => setOpen(true)}>
         {props.label}
       </button>
-      {opened && (
-        <Confirm {...opened} blocked={isStale} onClose={() => setOpened(null)}>
-          {props.children}
-          {isStale && (
-            <Notice>
-              This has changed since you opened the dialog. Close the dialog to see the current
-              state.
-            </Notice>
-          )}
-        </Confirm>
-      )}
+      {isOpen && <Confirm {...props} onClose={() => setOpen(false)} />}
     </>
   );
 }

@@ -1,12 +1,13 @@
 // The plan editor's requests to the master.
-import { asError, call, POLL_MS, post, repeat } from "../api";
+import { asError, POLL_MS, post, repeat } from "../api";
 import type { Review, Versions } from "../types";
 
 // These requests change nothing, so their errors must not say that they may have taken effect.
 export const READ_ONLY = { dry_run: "true" };
 
-const read = <T>(type: string, payload: object) =>
-  post<T>("call", { type, [type.toLowerCase()]: payload }, READ_ONLY);
+const call = <T>(type: string, payload: object, params = {}) =>
+  post<T>("call", { type, [type.toLowerCase()]: payload }, params);
+const read = <T>(type: string, payload: object) => call<T>(type, payload, READ_ONLY);
 
 export const getPlan = (version?: number) => read<Versions>("GET_PLAN", { version });
 

@@ -58,7 +58,9 @@ def test_cancelling_one_index_spares_the_work_that_waits_for_another(world):
 
 
 def test_dry_run_only_counts_dependent_work_that_the_caller_may_not_view(world):
-    world.set_acls(admin=user_grants("admin", ["*"], ["ann", "root"]), ann=user_grants("ann", ["*"], ["ann"]))
+    world.set_acls(
+        admin=user_grants("admin", ["*"], ["ann", "root"]), ann=user_grants("ann", ["*"], ["ann"])
+    )
     world.principal = "ann"
     first = world.submit(user="ann", body={"hold": True})
     world.principal = "admin"

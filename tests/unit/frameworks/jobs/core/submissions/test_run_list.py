@@ -68,7 +68,13 @@ def test_actions_follow_the_state_of_the_run_and_of_each_index():
     world.act(number, "release")
     world.act(number, "cancel", indices="2")
     world.until(lambda: world.get(number)["run_state"] == "running")
-    assert details(world, number)["actions"] == ["extend", "front", "hold", "requeue-failed", "cancel"]
+    assert details(world, number)["actions"] == [
+        "extend",
+        "front",
+        "hold",
+        "requeue-failed",
+        "cancel",
+    ]
     by_index = [details(world, number, index=each)["actions"] for each in "012"]
     assert by_index == [["extend", "cancel"], ["cancel"], ["requeue", "rerun"]]
     world.finish(number)
