@@ -2,11 +2,13 @@
 
     .venv/bin/python -m tools.screenshots
 
-The master and the agents are real. The GPUs are simulated, and the jobs only sleep.
+The master and the agents are real. The GPUs and the past usage are simulated, and the jobs only
+sleep.
 """
 
 from __future__ import annotations
 
+import random
 import shutil
 import time
 from pathlib import Path
@@ -15,12 +17,18 @@ from typing import Final
 from playwright.sync_api import Browser, Page, sync_playwright
 
 from bench.console.browser import FLAGS
-from tests.kit.console_lab import ConsoleLab, console_lab
+from tests.kit import past_tasks
+from tests.kit.console_lab import USERS, ConsoleLab, console_lab
+from tests.kit.waiting import until
 
 IMAGES: Final = Path(__file__).parents[1] / "docs" / "images"
 # The utilization in percent and the memory in MB of each GPU of a job.
 _USE: Final = {"pretrain": (97, 73100), "finetune": (84, 38200), "notebook": (0, 2300)}
 _TRAINING_S: Final = 20
+_TRAIN: Final = """#!/bin/sh
+sleep 3
+case $2/$4 in 0.1/2) echo 'loss is NaN' >&2; exit 1;; 0.001/*) exec sleep 600;; esac
+"""
 
 
 def populate(lab: ConsoleLab) -> None:
@@ -44,6 +52,31 @@ def populate(lab: ConsoleLab) -> None:
     for gpu in lab.operator.queue().gpus:
         if gpu.holder.name not in _USE:
             lab.set_use(gpu.host, int(gpu.device.index), 0, 0)
+
+
+def submit_grid(lab: ConsoleLab) -> int:
+    """Start a grid with indices in several states, and a run that waits for it."""
+    program = lab.directory / "train"
+    program.write_text(_TRAIN)
+    program.chmod(0o755)
+    client, grid = lab.jobs["ann"], {"lr": ["0.1", "0.01", "0.001"], "seed": ["1", "2"]}
+    fields = {"env": {"PATH": f"{lab.directory}:/usr/bin:/bin"}, "parallel": 1, "timeout": "6h"}
+    command = ["train", "--lr", "{lr}", "--seed", "{seed}"]
+    number = lab.submit("ann", "running", name="lr-search", command=command, grid=grid, **fields)
+    client.submit({"name": "evaluate", "command": "true", "user": USERS["ann"]}, after=[number])
+    until(lambda: client.submission(number).records[4].state == "running")
+    return number
+
+
+def add_past_usage(lab: ConsoleLab) -> None:
+    """Write eight weeks of trainings into the history."""
+    choices, now_s, made = random.Random(1), time.time(), []
+    for day in range(1, 56):
+        for user, gpus, busy in (("ann", 2, 0.8), ("ben", 4, 0.9), ("chen", 1, 0.3)):
+            start_s, hours = now_s - day * 86400, choices.uniform(2, 22)
+            part = busy * choices.uniform(0.8, 1.1)
+            made.append(past_tasks.ended_task(user, start_s, hours, gpus=gpus, busy=part))
+    past_tasks.write(lab.master.work_dir, made)
 
 
 def sign_in(browser: Browser, lab: ConsoleLab, name: str) -> Page:
@@ -72,13 +105,24 @@ def main() -> None:
                 path=IMAGES / "console-gpus.png",
                 clip={"x": 208, "y": 12, "width": 1064, "height": 366},
             )
-            page.set_viewport_size({"width": 1280, "height": 837})
-            page.get_by_role("link", name="large-batch").click()
-            page.get_by_role("link", name="Run 1, instance 0", exact=True).click()
-            page.get_by_text("Status history").wait_for()
-            page.get_by_role("group", name="GPU use over time").wait_for()
-            page.mouse.move(0, 0)
-            page.screenshot(path=IMAGES / "console-task.png")
+            base = page.url.partition("#")[0]
+            page.set_viewport_size({"width": 1280, "height": 960})
+            page.goto(f"{base}#/run?number={submit_grid(lab)}")
+            page.get_by_text("1 running").wait_for()
+            page.screenshot(path=IMAGES / "console-run.png")
+            page.get_by_role("button", name="Cancel").click()
+            page.get_by_text("This would cancel").wait_for()
+            page.get_by_role("dialog").screenshot(path=IMAGES / "console-dialog.png")
+            page = sign_in(browser, lab, "admin")
+            add_past_usage(lab)
+            page.goto(f"{base}#/usage?since=8w&until=1h&per=week")
+            page.get_by_role("cell", name="chen").first.wait_for()
+            page.screenshot(path=IMAGES / "console-usage.png")
+            lab.agents[1].kill()
+            page.goto(base)
+            outages = page.get_by_role("region", name="Servers out of service")
+            outages.get_by_text("out of contact").first.wait_for()
+            outages.screenshot(path=IMAGES / "console-outage.png")
 
 
 if __name__ == "__main__":
