@@ -48,6 +48,7 @@ BENCHES: Final = {
     "plans": "bench.plans",
     "plan_figures": "bench.plans.figures",
     "console": "bench.console",
+    "console_runs": "bench.console.runs",
     "revocation": "bench.revocation",
     "sharing": "bench.sharing",
     "images": "bench.isolation.images",

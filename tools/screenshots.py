@@ -58,10 +58,10 @@ def submit_grid(lab: ConsoleLab) -> int:
     """Start a grid with indices in several states, and a run that waits for it."""
     program = lab.directory / "train"
     program.write_text(_TRAIN)
-    program.chmod(0o755)
+    program.chmod(0o644)
     client, grid = lab.jobs["ann"], {"lr": ["0.1", "0.01", "0.001"], "seed": ["1", "2"]}
-    fields = {"env": {"PATH": f"{lab.directory}:/usr/bin:/bin"}, "parallel": 1, "timeout": "6h"}
-    command = ["train", "--lr", "{lr}", "--seed", "{seed}"]
+    fields = {"uris": [{"uri": str(program), "executable": True}], "parallel": 1, "timeout": "6h"}
+    command = ["./train", "--lr", "{lr}", "--seed", "{seed}"]
     number = lab.submit("ann", "running", name="lr-search", command=command, grid=grid, **fields)
     client.submit({"name": "evaluate", "command": "true", "user": USERS["ann"]}, after=[number])
     until(lambda: client.submission(number).records[4].state == "running")
@@ -117,10 +117,11 @@ def main() -> None:
             add_past_usage(lab)
             page.goto(f"{base}#/usage?since=8w&until=1h&per=week")
             page.get_by_role("cell", name="chen").first.wait_for()
+            page.mouse.move(0, 0)
             page.screenshot(path=IMAGES / "console-usage.png")
             lab.agents[1].kill()
             page.goto(base)
-            outages = page.get_by_role("region", name="Servers out of service")
+            outages = page.get_by_role("region", name="Out of service")
             outages.get_by_text("out of contact").first.wait_for()
             outages.screenshot(path=IMAGES / "console-outage.png")
 

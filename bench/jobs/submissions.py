@@ -45,6 +45,7 @@ class Cluster:
         self.client = running.enter(JobClient(master.address, identity))
         # The first request starts the job scheduler.
         self.client.wait(self.client.submit(_SMALL).number)
+        self.address, self.identity_dir = master.address, master.framework_identity
         self._numbers = itertools.count()
         self._http_port = int(port_file.read_text())
         tls = identity.tls()
@@ -56,11 +57,14 @@ class Cluster:
         body = {"job": _SMALL, "job_name": f"run-{next(self._numbers)}"}
         return int(self.client.request("POST", "/submissions", body=body)["number"])
 
+    def connect(self) -> http.client.HTTPSConnection:
+        """Return a connection to the master's HTTP port, with the client's certificate."""
+        return http.client.HTTPSConnection(LOOPBACK, self._http_port, context=self._tls)
+
     def poll(self) -> None:
         """Scrape the metrics, and list the active submissions as `squeue` does."""
         self.client.submissions(active=True)
-        link = http.client.HTTPSConnection(LOOPBACK, self._http_port, context=self._tls)
-        with contextlib.closing(link):
+        with contextlib.closing(self.connect()) as link:
             link.request("GET", "/metrics")
             if b"job_scheduler_up 1" not in link.getresponse().read():
                 raise BenchFailed("the metrics do not show a running job scheduler")
