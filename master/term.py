@@ -139,6 +139,7 @@ class Term:
             reader,
         )
         self.operator.queue.list_jobs = self.jobs.queue
+        self.operator.sandboxes.on_removed = self.jobs.forget_results
         self.operator.change_checks.jobs = self.jobs
         self.position_file = PositionFile(flags.work_dir)
         self._logged_warning = ""

@@ -48,13 +48,14 @@ def _request_rows(cluster: Cluster, count: int, indices: int, samples: int) -> l
     for _ in range(count):
         cluster.client.submit(job, hold=True)
     sweep = cluster.client.submit(job | {"instances": indices}, hold=True).number
+    cancel = f"change=run&action=cancel&number={sweep}"
     # Each sample has another offset, so that the console's cache never answers.
     paths = {
         "The session, which reads nothing": "session?",
         f"Runs, {count} held": "runs?",
         "Runs, searched": "runs?q=held&",
         f"A sweep of {indices} indices": f"run?number={sweep}&",
-        "The dry run of its cancellation": f"change?change=run&action=cancel&number={sweep}&dry_run=true&",
+        "The dry run of its cancellation": f"change?{cancel}&dry_run=true&",
     }
     with contextlib.closing(cluster.connect()) as link:
 

@@ -25,12 +25,13 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 NO_POLICY: Final = "none"
-# The key for revision hashes. Without it, a caller could find a hidden quota by hashing guesses.
-_KEY: Final = secrets.token_bytes(16)
+# Without a key, a caller could find a hidden quota by hashing guesses. The other revisions have no
+# key, so that a dialog can stay open while the master restarts.
+_POLICY_KEY: Final = secrets.token_bytes(16)
 
 
-def _digest(*values: object) -> str:
-    return hashlib.blake2s(repr(values).encode(), key=_KEY, digest_size=12).hexdigest()
+def _digest(*values: object, key: bytes = b"") -> str:
+    return hashlib.blake2s(repr(values).encode(), key=key, digest_size=12).hexdigest()
 
 
 def of_task(task: Task) -> str:
@@ -63,7 +64,9 @@ def of_device(device: Device) -> str:
 def of_role(role: str, policy: RolePolicy | None) -> str:
     if policy is None or policy.is_default:
         return NO_POLICY
-    return _digest(role, policy_to_proto(policy).SerializeToString(deterministic=True))
+    return _digest(
+        role, policy_to_proto(policy).SerializeToString(deterministic=True), key=_POLICY_KEY
+    )
 
 
 def _visible_framework(query: Query, framework_id: str) -> Framework:

@@ -14,6 +14,7 @@ from master.core.state.records import Agent
 from master.history import rows, store
 from mesos_py.base.clock import Clock
 from mesos_py.base.history_file import Db, HistoryFile
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.v1 import history_pb2
@@ -101,6 +102,11 @@ class CatchUp:
             lost = c.agents[agent_id].unreachable
             found[agent_id] = math.inf if lost is None else lost.wall_s
         return found
+
+    def name_of(self, agent_id: str) -> str:
+        """Return an agent's host name, or its ID if the master no longer knows the name."""
+        agent = self._cluster.agents.get(agent_id) or self._cluster.expected.get(agent_id)
+        return agent_name(agent.info.hostname) if agent else agent_id
 
     def _enqueue(self, agent_id: str) -> None:
         self._copied.discard(agent_id)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Final
 
@@ -14,10 +14,10 @@ from mesos_py.v1 import history_pb2
 _MAX_NAMED: Final = 3
 
 
-def coverage(db: Db, since_s: float, uncopied: Mapping[str, float]) -> history_pb2.Coverage:
+def coverage(db: Db, since_s: float, uncopied: Iterable[tuple[str, float]]) -> history_pb2.Coverage:
     """Describe the gaps in the history since `since_s`.
 
-    `uncopied` has the agents whose history this leader has not copied yet. Each value is the time
+    `uncopied` names the agents whose history this leader has not copied yet, each with the time
     at which the agent was lost, or infinity if the agent is not lost.
     """
     found = history_pb2.Coverage()
@@ -33,7 +33,7 @@ def coverage(db: Db, since_s: float, uncopied: Mapping[str, float]) -> history_p
     ]
     active = [each for each in outages if each.active]
     first_s = max(since_s, min((each.began_s for each in active), default=math.inf))
-    missing = sorted(agent_id for agent_id, lost_s in uncopied.items() if lost_s >= first_s)
+    missing = sorted(name for name, lost_s in uncopied if lost_s >= first_s)
     if outages and missing:
         more = f" and {len(missing) - _MAX_NAMED} more" if len(missing) > _MAX_NAMED else ""
         names = ", ".join(missing[:_MAX_NAMED])

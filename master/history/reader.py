@@ -117,7 +117,8 @@ class HistoryReader:
         if (recorder := self._recorder) is None:
             raise Conflict(DISABLED)
         problem = await _settle(recorder)
-        uncopied = recorder.catch_up.uncopied()
+        catch_up = recorder.catch_up
+        uncopied = [(catch_up.name_of(key), lost_s) for key, lost_s in catch_up.uncopied().items()]
 
         def read(db: Db) -> R:
             result = query(db)

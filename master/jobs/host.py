@@ -8,6 +8,7 @@ child can therefore be killed at any time.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import random
 import re
@@ -34,16 +35,19 @@ from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unauthenticate
 from mesos_py.model.job_credentials import PROBE_PATH
 from mesos_py.model.job_requests import PREFIX, content_of, json_response, make_request
 from mesos_py.model.queued_jobs import QueuedJob
+from mesos_py.model.result_tasks import task_number
+from mesos_py.model.results import DELETED_PATH
 from mesos_py.model.run_tasks import TASKS_PATH
 from mesos_py.model.service_addresses import PROXY
 from mesos_py.model.time_limits import encode_limits
-from mesos_py.model.work_names import RESOLVE_PATH
+from mesos_py.model.work_names import NUMBER, RESOLVE_PATH
 from mesos_py.security.authorization.acl_file import dump_acls
 from mesos_py.security.authorization.authorizer import Authorizer
 from mesos_py.security.caller import UNRESTRICTED, Caller, Login
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.telemetry import logs
 from mesos_py.v1.jobs_pb2 import Input, Output, Request, Response
+from mesos_py.v1.types_pb2 import Task
 
 log = logs.get("master.jobs")
 
@@ -164,6 +168,15 @@ class JobHost:
             return []
         reply = await self.request(UNRESTRICTED, "GET", "/queue")
         return list(map(QueuedJob._make, reply["jobs"]))
+
+    async def forget_results(self, task: Task) -> None:
+        """Report that a task's sandbox was deleted, so that its run no longer offers the files."""
+        name = task_number(task.framework_id.value, task.task_id.value, task.labels)
+        if name is not None and self.is_started and (match := NUMBER.fullmatch(name)):
+            body = {"number": int(match[1]), "task": task.task_id.value}
+            # The files are gone whether or not the job scheduler takes note.
+            with contextlib.suppress(MesosPyError):
+                await self.request(UNRESTRICTED, "POST", DELETED_PATH, body=body)
 
     async def forward(self, caller: Caller, request: Request) -> Response:
         """Forward a request to the job scheduler. Raises MesosPyError if it is not forwarded."""

@@ -8,3 +8,5 @@ from typing import Final
 # number of tasks in one report.
 REMOVED_PATH: Final = "/results:removed"
 MAX_REMOVED: Final = 1000
+# The path at which the master reports a sandbox that `mesos-py rm` has deleted.
+DELETED_PATH: Final = "/results:deleted"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 from master.api.operator import lookups
 from master.api.operator.convert import task_message
@@ -25,6 +25,7 @@ class SandboxCalls:
         self._shell = shell
         self.relay = relay
         self._history = history
+        self.on_removed: Callable[[pb.Task], Awaitable[None]] | None = None
 
     @property
     def _cluster(self) -> Cluster:
@@ -65,7 +66,10 @@ class SandboxCalls:
         # Whoever may run a task as the sandbox's user could also delete its files with that task.
         caller.require(Action.RUN_TASKS, sandbox.task.user)
         caller.record("remove_sandbox", task=sandbox.task.task_id.value, user=sandbox.task.user)
-        return await self.relay.remove(self._cluster, sandbox, request)
+        removed = await self.relay.remove(self._cluster, sandbox, request)
+        if self.on_removed is not None:
+            await self.on_removed(sandbox.task)
+        return removed
 
     async def task_details(
         self, request: agent_pb2.ReadLogRequest, caller: Caller

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -9,9 +11,11 @@ from master.console.changes.form import Form
 from master.console.pages.job_api import job_path, request
 from master.console.paging import Json
 from mesos_py.base.human_units import counted
-from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.errors import Conflict, InvalidValue, Unavailable
 
 _MAX_INTEGER: Final = 2**53
+_RETRIES: Final = 10
+_RETRY_S: Final = 0.1
 
 
 class _Action(NamedTuple):
@@ -142,6 +146,11 @@ async def _post(form: Form, action: _Action, path: str, more: Json) -> Json:
     body = action.body(form) | more | {"request_id": form.query.text("request_id") or None}
     method, route = ("POST", f"{path}:{action.route}") if action.route else ("DELETE", path)
     try:
+        # The dry run of new work is unavailable until the job scheduler has loaded the agents.
+        for _ in range(_RETRIES if body["dry_run"] else 0):
+            with contextlib.suppress(Unavailable):
+                return await request(form.query, method, route, {}, body)
+            await asyncio.sleep(_RETRY_S)
         return await request(form.query, method, route, {}, body)
     except InvalidValue as error:
         label = _LABELS.get(error.field.partition(".")[0], error.field)

@@ -36,7 +36,7 @@ class Changes:
     If a reply is lost, the dialog sends its request again with the same `request_id`, and gets the
     first reply. The replies are kept only in memory. After a restart, the change is still not
     repeated: the job scheduler stores the IDs of its requests, and every other change carries a
-    revision that is then out of date.
+    revision that the first request has made out of date.
     """
 
     def __init__(self) -> None:

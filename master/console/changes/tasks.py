@@ -65,6 +65,8 @@ async def extend(form: Form) -> list[str]:
             added = call.extend_tasks.tasks.add(limit_seconds=round(limit_s + seconds, 3))
             added.framework_id.value, added.task_id.value = task.framework_id, task.task_id
             extended.append(task)
+    if not extended and query.cluster.expected:
+        raise Conflict("agents are still re-registering after a restart of the master")
     if not extended:
         raise Conflict("no running task has a time limit")
     if form.is_dry:

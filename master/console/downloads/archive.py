@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import io
+import itertools
 import re
 import stat
 import time
@@ -90,12 +91,27 @@ class Archive:
             raise malformed("a name is not a path component")
         # Windows reads a backslash as a separator, and ZIP has no names that are not UTF-8.
         name = record.name.decode(errors="backslashreplace").replace("\\", "%")
-        return f"{self._open[-1]}/{name}".removeprefix("/")
+        return self._unused(f"{self._open[-1]}/{name}".removeprefix("/"))
+
+    def _unused(self, path: str) -> str:
+        """Lengthen a path until no entry has it."""
+        while any(f"{self._root}/{path}{end}" in self._zip.NameToInfo for end in ("", "/")):
+            path += "_"
+        return path
+
+    def _stays_inside(self, target: bytes) -> bool:
+        """Return whether a link in the open folder points into the sandbox.
+
+        A `..` may only lead the path. After a name, it could follow another link out.
+        """
+        parts = target.split(b"/")
+        ups = len(list(itertools.takewhile(b"..".__eq__, parts)))
+        return bool(parts[0]) and ups < len(self._open) and b".." not in parts[ups:]
 
     def _add_entry(self, record: Record, path: str) -> None:
         if record.kind is Kind.LINK:
-            if record.data.startswith(b"/") or b".." in record.data.split(b"/"):
-                self.lacks(path, "is a link that leads out of its folder")
+            if not self._stays_inside(record.data):
+                self.lacks(path, "is a link that leads out of the results")
             else:
                 self._zip.writestr(self._info(path, stat.S_IFLNK | 0o777), record.data)
             return
@@ -119,9 +135,7 @@ class Archive:
 
     def add_text(self, name: str, text: str) -> None:
         """Add a file that describes the results, beside any file of the run that has its name."""
-        while f"{self._root}/{name}" in self._zip.NameToInfo:
-            name = f"_{name}"
-        self._zip.writestr(self._info(name, stat.S_IFREG | 0o644), text)
+        self._zip.writestr(self._info(self._unused(name), stat.S_IFREG | 0o644), text)
 
     def take(self) -> bytes:
         """Return the bytes that have been written since the last call."""

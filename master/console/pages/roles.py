@@ -18,6 +18,7 @@ from master.core import explain
 from master.core.roles import plans
 from master.core.roles.policy_preview import sees_policy
 from master.plans.reports import as_dict
+from mesos_py.base.ids import check_role
 from mesos_py.errors import NotFound
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.policy_fields import FIELDS, Field
@@ -70,6 +71,9 @@ async def roles(query: Query) -> Json:
         "frameworks": lambda role: members[role],
     }
     exact = query.text("name")
+    if exact and exact not in policies and query.view.role(check_role("name", exact)):
+        # A role that nobody has used yet can still inherit a policy, and be given one.
+        policies = policies | {exact: DEFAULT_POLICY}
     names = [each for each in policies if exact in ("", each)]
     found, page = await searchable(query, names, str, orders, "name").records(query)
     # The selection from a long list is cached on its own, so it can name roles that have ended.
@@ -136,10 +140,18 @@ def _policy(query: Query, role: str, effective: RolePolicy, stored: RolePolicy) 
         found[field.name] = {
             "value": field.words(policy) if is_shown else "hidden",
             "inherited_from": source if is_shown and source != role else None,
+            "shared": _shared_limits(query, role, field) if field.name == "limits" else [],
             "planned": field.attribute in planned,
             "text": typed[field.name],
         }
     return found
+
+
+def _shared_limits(query: Query, role: str, field: Field) -> list[tuple[str, str]]:
+    """Return the ancestors whose limits a role shares with their other subroles, and each limit."""
+    visible = (e for e in ancestors(role)[1:] if _is_shown(query.view.caller, e, field))
+    policies = ((each, query.cluster.policy(each)) for each in visible)
+    return [(name, field.words(policy)) for name, policy in policies if field.is_set(policy)]
 
 
 def _past(past: pb.PastUsage, *, with_users: bool) -> Json:

@@ -182,6 +182,23 @@ def test_sweep_offers_only_the_actions_that_apply_and_has_one_state(tab, lab, an
     expect(tab.main.locator(".page-header .badge")).to_have_text("running")
 
 
+def test_log_of_a_failed_attempt_stays_open_when_the_run_starts_again(tab, lab, ann):
+    number = lab.submit("ann", "failed", command='echo "task $MESOS_TASK_ID"; exit 1')
+    first = ann.submission(number).records[0].task_id
+    tab.open(f"run?number={number}&tab=stdout").shows(first)
+    ann.requeue(number)
+    tab.shows("from an earlier attempt", first)
+    tab.press("Show the latest attempt")
+    tab.shows(ann.wait(number).records[0].task_id)
+
+
+def test_run_no_longer_offers_results_that_were_deleted(tab, lab):
+    number = lab.submit("ann", "succeeded", command="echo 1 > score")
+    tab.open(f"run?number={number}").shows("left 1 file")
+    lab.cli("rm", str(number), principal="ann")
+    expect(tab.main).not_to_contain_text("left 1 file")
+
+
 def test_waiting_run_shows_its_start_and_no_run_time(tab, lab, ann):
     lab.submit("ann", "running", gpus=1, timeout="3h")
     tab.open(f"run?number={lab.submit('ann', 'pending', gpus=1, timeout='1h')}")

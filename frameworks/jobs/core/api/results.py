@@ -1,4 +1,4 @@
-"""An agent's report of the results that it has removed early, and how their owners learn of it."""
+"""Reports of results that were removed early, and how their owners learn of it."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any, Final
 from frameworks.jobs.core.api.views import Json
 from frameworks.jobs.core.control import notification_texts as texts
 from frameworks.jobs.core.control import notifications
+from frameworks.jobs.core.state.records import task_prefix_of
 from frameworks.jobs.core.state.results import REMOVED
 from frameworks.jobs.core.state.state import State
 from frameworks.jobs.core.state.submission import RUN
@@ -49,6 +50,20 @@ def on_removed(s: State, caller: Caller, body: Mapping[str, Any]) -> Json:
                     count += 1
                 s.journal.seal()
     return {"count": count}
+
+
+def on_deleted(s: State, caller: Caller, body: Mapping[str, Any]) -> Json:
+    """Stop advertising the files of a task whose sandbox was deleted on request."""
+    caller.require(Action.REGISTER_AGENTS)
+    submission = s.ledger.all.get(fields.integer("number", body.get("number"), 1, 2**53))
+    if submission is None or not submission.left:
+        return {"count": 0}
+    # A gang has no `left_by`, so any of its members counts.
+    prefix = task_prefix_of(submission.job, submission.job_id) + submission.left_by
+    if is_affected := fields.name("task", body.get("task")).startswith(prefix):
+        submission.left = submission.left_by = ""
+        s.ledger.save(submission)
+    return {"count": int(is_affected)}
 
 
 def take_news(s: State, payer: str) -> list[str]:

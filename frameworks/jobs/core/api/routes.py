@@ -38,7 +38,7 @@ from frameworks.jobs.core.state.records import Job, Version, short_name
 from frameworks.jobs.core.state.state import State
 from mesos_py.config import fields
 from mesos_py.errors import Conflict, NotFound
-from mesos_py.model.results import REMOVED_PATH
+from mesos_py.model.results import DELETED_PATH, REMOVED_PATH
 from mesos_py.model.run_tasks import EFFECTS_PATH, TASKS_PATH
 from mesos_py.model.work_names import RESOLVE_PATH
 from mesos_py.security.authorization.actions import Action
@@ -100,6 +100,8 @@ def handle(
         return volumes.forget(s, caller, body_of(body, "id", "role"))
     if (method, path) == ("POST", REMOVED_PATH):
         return results.on_removed(s, caller, body_of(body, "host", "tasks"))
+    if (method, path) == ("POST", DELETED_PATH):
+        return results.on_deleted(s, caller, body_of(body, "number", "task"))
     if not is_job or (method, action) not in _CHANGES:
         raise NotFound("route", f"{method} /jobs/v1{path}")
     change, keys = _CHANGES[method, action]

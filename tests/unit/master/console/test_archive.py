@@ -63,6 +63,17 @@ def test_backslashes_and_invalid_bytes_cannot_become_separators():
     assert pack(*file(b"..\\a\xff")).namelist() == ["run/7/..%a%xff"]
 
 
+def test_files_whose_names_become_equal_are_both_kept():
+    found = pack(*file(b"a%b", b"1"), *file(b"a\\b", b"2"))
+    assert [found.read(name) for name in ("run/7/a%b", "run/7/a%b_")] == [b"1", b"2"]
+
+
+def test_link_may_lead_up_to_the_sandbox_but_not_beyond():
+    links = Record(Kind.LINK, b"near", b"../stdout"), Record(Kind.LINK, b"far", b"../../x")
+    found = pack(folder(b"d"), *links, END)
+    assert found.namelist() == ["run/7/d/", "run/7/d/near", "run/INCOMPLETE.txt"]
+
+
 @pytest.mark.parametrize(
     "records", [file(b".."), file(b"a/b"), [folder(b"open")], [Record(Kind.DATA)], [END]]
 )

@@ -238,3 +238,10 @@ async def test_under_a_plan_the_dialog_edits_only_the_fields_that_the_plan_leave
     with pytest.raises(Conflict) as caught:
         await submit(scene, "web", {"weight": "5"}, dry=True)
     assert caught.value.message.startswith("the weight of role 'web' is governed by plan")
+
+
+async def test_unused_subrole_shows_what_it_inherits_and_the_limit_that_it_shares(scene):
+    await submit(scene, "lab", {"limits": "gpus:1", "max_time_limit": "2d"})
+    [row] = (await scene.page("roles", name="lab/new"))["rows"]
+    assert row["policy"]["max_time_limit"]["inherited_from"] == "lab"
+    assert [name for name, _ in row["policy"]["limits"]["shared"]] == ["lab"]

@@ -29,6 +29,8 @@ def part(submission: Submission, indices: Collection[int]) -> str:
     if len(indices) == submission.count:
         return whole if submission.count == 1 else f"all {submission.count} indices of {whole}"
     text = listed([indices_text([each]) for each in index_sets.to_ranges(index_sets.of(indices))])
+    if array := (submission.details or {}).get("array"):
+        whole += f" (counted from 0, not by the Slurm task IDs {shortened(array, _MAX_NAME)})"
     if len(indices) == 1:
         return f"index {text} of {whole}"
     return f"{len(indices)} indices ({text}) of {whole}"

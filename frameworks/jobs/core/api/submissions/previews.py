@@ -43,7 +43,9 @@ def requeue(
     lines += texts.stopped_tasks(s, (each for each in tasks if not each.lost_s))
     lines += texts.abandoned_tasks(lost)
     if submission.has_outputs:
-        lines.append("each task would start with the declared outputs of its last attempt")
+        lines.append(
+            "each task would start with the declared outputs of its last attempt, if stored"
+        )
     return lines
 
 

@@ -33,6 +33,8 @@ interface PolicyField {
 interface Setting {
   value: string;
   inherited_from: string | null;
+  /** The limits of ancestors, which cover this role too. */
+  shared: [role: string, limit: string][];
   planned: boolean;
   text: string;
 }
@@ -99,7 +101,7 @@ function Policy({ role, fields }: { role: Role; fields: PolicyField[] }) {
     <Card title="Policy">
       <dl class="facts policy">
         {fields.map((field) => {
-          const { value, inherited_from, planned } = role.policy[field.name]!;
+          const { value, inherited_from, shared, planned } = role.policy[field.name]!;
           return (
             <div>
               <dt>{field.label}</dt>
@@ -110,6 +112,11 @@ function Policy({ role, fields }: { role: Role; fields: PolicyField[] }) {
                     , from <RoleLink name={inherited_from} />
                   </>
                 )}
+                {shared.map(([name, limit]) => (
+                  <>
+                    ; all of <RoleLink name={name} />: {limit}
+                  </>
+                ))}
                 {planned && (
                   <>
                     , <a href={plan}>set by the plan</a>
@@ -211,7 +218,7 @@ export function RolePage() {
           </Header>
           {!role ? (
             <Card>
-              <Empty title="This role has no frameworks and no policy" />
+              <Empty title="You may not view this role" />
             </Card>
           ) : (
             <>

@@ -25,6 +25,12 @@ export const noteOf = (row: Index) =>
   (row.run_state !== "succeeded" && row.message) ||
   (row.previous_message && `Its last attempt ended: ${row.previous_message}`);
 
+/** Name an index. In a Slurm array, "41_7" would mean the task ID 7, which may be another index. */
+export const indexName = (run: Run, index: number) =>
+  run.details?.array ? `${run.number}, index ${index}` : `${run.number}_${index}`;
+
+export const exitText = (row: Index) => row.exit_code ?? (row.signal && `signal ${row.signal}`);
+
 const PARAMETERS: Column<Index> = {
   title: "Parameters",
   cell: (row) => <Labels pairs={Object.entries(row.parameters ?? {})} />,
@@ -34,7 +40,7 @@ export function Indices({ run }: { run: Run }) {
   const { state } = route.use().params;
   const link = (row: Index, tab?: string) =>
     href("run", { number: run.number, index: row.index, tab });
-  const nameOf = (row: Index) => `${run.number}_${row.index}`;
+  const nameOf = (row: Index) => indexName(run, row.index);
   // Keep the selected state as a choice when its last index has moved on.
   const counts = { ...(state ? { [state]: 0 } : {}), ...run.run_counts };
   const share = (name: string) => (run.run_counts[name] ?? 0) / run.count;
@@ -86,7 +92,7 @@ export function Indices({ run }: { run: Run }) {
                 </div>
               ),
           },
-          { title: "Exit code", cell: (row) => row.exit_code ?? row.signal ?? "–" },
+          { title: "Exit code", cell: (row) => exitText(row) ?? "–" },
           { title: "Host", cell: (row) => row.hosts?.join(", ") ?? "–" },
           { title: "Run time", class: "nowrap", cell: (row) => <RunTime row={row} /> },
           ...usageColumns(run.records.rows),

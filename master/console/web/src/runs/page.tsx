@@ -1,5 +1,6 @@
 // The page of a run, or of one of its indices.
 import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { useLive } from "../api";
 import {
   Card,
@@ -22,7 +23,7 @@ import { route } from "../router";
 import type { Session, Task } from "../types";
 import { Actions } from "./actions";
 import { DownloadResults } from "./download";
-import { Indices, noteOf, RunTime } from "./indices";
+import { exitText, indexName, Indices, noteOf, RunTime } from "./indices";
 import { JobsOff } from "./list";
 import { Attempts, Origin, RunLink } from "./record";
 import type { Index, Run, RunRecord } from "./types";
@@ -45,7 +46,7 @@ const indexFacts = (row: Index): Fact[] => [
   ["Parameters", row.parameters && <Labels pairs={Object.entries(row.parameters)} />],
   ["Host", [...new Set(row.hosts)].join(", ")],
   ["Run time", row.start_time && <RunTime row={row} />],
-  ["Exit code", row.exit_code ?? row.signal],
+  ["Exit code", exitText(row)],
   ...usageColumns([row]).map((each): Fact => [each.title, each.cell(row)]),
 ];
 
@@ -72,7 +73,7 @@ function Overview({ run, only }: { run: Run; only?: Index }) {
           ["Role", <RoleLink name={run.role} />],
         ]}
       />
-      {run.results && <p class="progress">Results: {run.results}</p>}
+      {run.results && run.count === 1 && <p class="progress">Results: {run.results}</p>}
       {only?.run_state === "running" && (
         <p class="progress">
           To reach a port of this run, use{" "}
@@ -114,6 +115,24 @@ function Members({ run }: { run: Run }) {
   );
 }
 
+/** Show a log or the sandbox of one attempt, and keep it when a retry starts. */
+function AttemptOutput({ latest, tab }: { latest: string; tab: string }) {
+  const [id, setId] = useState(latest);
+  return (
+    <>
+      {id !== latest && (
+        <Notice>
+          This is from an earlier attempt.{" "}
+          <button onClick={() => setId(latest)}>Show the latest attempt</button>
+        </Notice>
+      )}
+      <WithTask key={id} id={id}>
+        {(_, where) => <Output tab={tab} where={where} />}
+      </WithTask>
+    </>
+  );
+}
+
 /** Show one index, or a run that has only one. */
 function OneIndex({ run, only, record }: { run: Run; only: Index; record?: RunRecord }) {
   const { tab } = route.use().params;
@@ -121,9 +140,7 @@ function OneIndex({ run, only, record }: { run: Run; only: Index; record?: RunRe
   // An index that waits for a retry has no task, but the log of its last attempt says why it failed.
   const id = only.task_id ?? attempts.at(-1)?.task_id;
   const output = id ? (
-    <WithTask key={id} id={id}>
-      {(_, where) => <Output tab={tab!} where={where} />}
-    </WithTask>
+    <AttemptOutput key={tab} latest={id} tab={tab!} />
   ) : (
     <Card>
       <Empty title="It has not started" />
@@ -132,6 +149,12 @@ function OneIndex({ run, only, record }: { run: Run; only: Index; record?: RunRe
   return (
     <>
       <OutputTabs label="Run views" />
+      {tab?.startsWith("std") && run.details?.chdir && (
+        <Notice>
+          A Slurm job writes its output to {run.details.output ?? "a slurm-*.out file"}, starting
+          from {run.details.chdir}.
+        </Notice>
+      )}
       {tab ? (
         output
       ) : (
@@ -179,7 +202,7 @@ function RunDetails() {
       {(run) => {
         const isPart = !!index && run.count > 1;
         const only = isPart || run.count === 1 ? run.records.rows[0] : undefined;
-        const title = `#${run.number}${isPart ? `_${index}` : ""} ${run.name}`;
+        const title = `#${isPart ? indexName(run, only!.index) : run.number} ${run.name}`;
         const shownState = isPart ? only!.run_state : run.run_state;
         const problem = (only && noteOf(only)) || (!isPart && run.end_time && run.message);
         return (
@@ -192,6 +215,12 @@ function RunDetails() {
               {run.has_started && <DownloadResults params={{ number, index }} />}
               <Actions run={run} index={isPart ? index : undefined} title={title} />
             </Header>
+            {run.details?.array && run.count > 1 && (
+              <Notice>
+                This is a Slurm array with the task IDs {run.details.array.split("%")[0]}. Its first
+                task is index 0 here.
+              </Notice>
+            )}
             {run.warning && <Notice>{run.warning}</Notice>}
             {problem && shownState !== "succeeded" && (
               <Notice tone={shownState === "failed" ? "bad" : "warn"}>{problem}</Notice>

@@ -10,9 +10,14 @@ export const RunLink = ({ name }: { name: string }) => (
   <a href={href("run", runParams(name))}>#{name}</a>
 );
 
+const SBATCH_OPTIONS = ["array", "chdir", "output", "error", "partition", "comment"];
+
 export function Origin({ run, record }: { run: Run; record?: RunRecord }) {
   const { git, grid } = run;
   const command = record?.command ?? run.command;
+  const options = Object.entries(run.details ?? {}).filter(([name]) =>
+    SBATCH_OPTIONS.includes(name),
+  );
   const env = Object.entries(record?.env ?? {});
   const values = Object.entries(grid ?? {}).map(([name, all]): [string, string] => [
     name,
@@ -37,6 +42,7 @@ export function Origin({ run, record }: { run: Run; record?: RunRecord }) {
           ["Declared outputs", record?.outputs?.join(", ")],
           ["Image", [record?.image, record?.image_digest].filter(Boolean).join(" ")],
           ["Python", record?.python],
+          ["Options of sbatch", options.length > 0 && <Labels pairs={options} />],
           ["Variables", env.length > 0 && <Labels pairs={env} />],
         ]}
       />

@@ -60,6 +60,8 @@ export interface Run {
   rerun_of?: string;
   outputs_from?: string;
   after?: { number: number; index: number | null; outcome: string }[];
+  /** What the submitting program has stored, such as the options of `sbatch`. */
+  details?: Record<string, string>;
   message: string;
   warning?: string;
   /** What the run has left, and the command that fetches it. */

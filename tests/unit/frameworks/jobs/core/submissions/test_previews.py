@@ -57,6 +57,12 @@ def test_cancelling_one_index_spares_the_work_that_waits_for_another(world):
     assert (world.finish(spared), world.finish(whole)) == ("succeeded", "cancelled")
 
 
+def test_dry_run_says_that_an_index_is_not_a_slurm_task_id(world):
+    number = world.submit(instances=3, body={"details": {"array": "1-3"}})
+    text = preview(world, f"/submissions/{number}:cancel", indices="1")
+    assert "index 1 of submission 1 (job) (counted from 0, not by the Slurm task IDs 1-3)" in text
+
+
 def test_dry_run_only_counts_dependent_work_that_the_caller_may_not_view(world):
     world.set_acls(
         admin=user_grants("admin", ["*"], ["ann", "root"]), ann=user_grants("ann", ["*"], ["ann"])
