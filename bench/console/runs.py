@@ -88,7 +88,7 @@ def _download_rows(cluster: Cluster, folder: Path, indices: int, size_kb: int) -
             folder / f"{number}-{sample}",
         ]
         env = {"MESOS_PY_MASTER": cluster.address, "MESOS_PY_IDENTITY": str(cluster.identity_dir)}
-        subprocess.run(argv, env=os.environ | env, check=True)
+        subprocess.run(list(map(str, argv)), env=os.environ | env, check=True)
 
     return [
         Row(f"Download of {indices} x {size_kb} KB", _times_ms(download, 3), "ms"),

@@ -211,7 +211,7 @@ def test_batch_starts_with_variables_and_its_run_links_to_the_task_history(tab, 
     tab.confirm("Start run")
     tab.shows("succeeded 1 of 1")
     tab.follow("Run 1")
-    tab.main.get_by_role("row").filter(has_text="finished").get_by_role("link").first.click()
+    tab.main.get_by_role("row").filter(has_text="succeeded").get_by_role("link").first.click()
     tab.follow("stdout")
     tab.shows("got a=b", "Job report")
 

@@ -49,6 +49,7 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
                 "job-definition": {"name": "j", "version": 2},
                 "run": {"number": receipt.number},
                 "run-record": {"number": receipt.number},
+                "usage": {"by": "role"},
                 "files": task,
                 "file": {**task, "path": "stdout"},
                 "download": {**task, "path": "stdout"},

@@ -109,7 +109,7 @@ def test_other_tenant_cannot_see_or_cancel_a_submission(cluster, job):
 
 
 def test_other_apis_reject_the_token(cluster, job):
-    for path in ("/v2/apps", "/state", "/metrics/snapshot", "/ui/api/jobs"):
+    for path in ("/v2/apps", "/state", "/metrics/snapshot", "/ui/api/runs"):
         assert https(cluster, job, path)[0] == 401, path
     for path in ("/api/v1", "/api/v1/scheduler"):
         assert https(cluster, job, path, {})[0] == 401, path

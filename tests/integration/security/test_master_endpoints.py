@@ -169,7 +169,7 @@ def routes(agent_id, framework_id):
         "/ui/api": [
             *get(OPEN, "/session"),
             *get(FILTERED, "/home"),
-            *get(OPEN, "/submissions"),
+            *get(OPEN, "/runs"),
             *get(FILTERED, "/frameworks"),
             *get(FILTERED, "/tasks"),
             (DENIED, "POST", "/call", {"type": "GET_PLAN"}),

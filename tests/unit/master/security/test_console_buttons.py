@@ -5,6 +5,7 @@ import json
 import pytest
 
 from mesos_py.security.authorization.actions import Action
+from mesos_py.v1.operator_pb2 import Call
 from tests.kit.denials import deny
 
 POLICY = (Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS)
@@ -17,9 +18,7 @@ async def page(scene, name):
 @pytest.mark.parametrize(
     ("actions", "hidden"),
     [
-        ([Action.DEACTIVATE_AGENTS], {"deactivate", "drain"}),
-        ([Action.REACTIVATE_AGENTS], {"reactivate"}),
-        ([Action.DRAIN_AGENTS], {"drain"}),
+        ([Action.DEACTIVATE_AGENTS], {"deactivate"}),
         ([Action.VIEW_ROLES], {"check_plan"}),
         ([Action.GET_QUOTAS], {"check_plan"}),
         *(([each], {"apply_plan"}) for each in POLICY),
@@ -29,6 +28,25 @@ async def page(scene, name):
 async def test_session_withholds_only_the_buttons_of_a_denied_action(scene, actions, hidden):
     deny(scene.guard, *actions)
     assert {k for k, may in (await page(scene, "session"))["may"].items() if not may} == hidden
+
+
+@pytest.mark.parametrize(
+    ("action", "is_active", "hidden"),
+    [
+        (Action.DEACTIVATE_AGENTS, True, {"deactivate", "drain"}),
+        (Action.DRAIN_AGENTS, True, {"drain"}),
+        (Action.REACTIVATE_AGENTS, False, {"reactivate"}),
+    ],
+)
+async def test_agent_page_withholds_the_buttons_of_a_denied_action(
+    scene, action, is_active, hidden
+):
+    if not is_active:
+        change = {"agent_id": {"value": scene.agent.id}}
+        await scene.operator.answer(Call(type=Call.DEACTIVATE_AGENT, deactivate_agent=change))
+    before = set((await page(scene, f"agent?id={scene.agent.id}"))["actions"])
+    deny(scene.guard, action)
+    assert before - set((await page(scene, f"agent?id={scene.agent.id}"))["actions"]) == hidden
 
 
 @pytest.mark.parametrize("name", ["framework?id={}", "task?framework={}&id=live-task"])
