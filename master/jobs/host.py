@@ -176,7 +176,9 @@ class JobHost:
             body = {"number": int(match[1]), "task": task.task_id.value}
             # The files are gone whether or not the job scheduler takes note.
             with contextlib.suppress(MesosPyError):
-                await self.request(UNRESTRICTED, "POST", DELETED_PATH, body=body)
+                await self._ask_scheduler(
+                    UNRESTRICTED, make_request("POST", DELETED_PATH, None, body)
+                )
 
     async def forward(self, caller: Caller, request: Request) -> Response:
         """Forward a request to the job scheduler. Raises MesosPyError if it is not forwarded."""

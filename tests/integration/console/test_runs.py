@@ -195,7 +195,7 @@ def test_log_of_a_failed_attempt_stays_open_when_the_run_starts_again(tab, lab, 
 def test_run_no_longer_offers_results_that_were_deleted(tab, lab):
     number = lab.submit("ann", "succeeded", command="echo 1 > score")
     tab.open(f"run?number={number}").shows("left 1 file")
-    lab.cli("rm", str(number), principal="ann")
+    assert lab.cli("rm", str(number), principal="ann").out.endswith(b"removed 1 sandbox\n")
     expect(tab.main).not_to_contain_text("left 1 file")
 
 

@@ -73,10 +73,12 @@ def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tm
                 assert get("guest", page)[0] in (200, 403, 404)
                 assert not reveals("guest", page), page
 
-            for page in {*PAGES, "download"} - UNRELATED - {"reclaims", "conflicts"}:
+            for page in {*PAGES, "download"} - UNRELATED - {"reclaims", "conflicts", "outages"}:
                 check(page)
             cluster.operator.apply_plan(
                 plan_text({"hidden": 'reclaim_grace = "1h", limit = 1'}, 'switch = "rebalance"')
             )
             check("reclaims")
+            cluster.cli("deactivate", "north")
+            check("outages")
             assert not any(reveals("guest", page) for page in UNRELATED)

@@ -104,7 +104,7 @@ async def test_a_subrole_shows_what_it_inherits_unless_the_ancestor_is_hidden(sc
     await submit(scene, "lab", {"max_time_limit": "3d", "limits": "cpus:2"})
     await submit(scene, "lab/cv", {"weight": "2"})
     policy = await policy_on_page(scene, "lab/cv")
-    inherited = {"value": "3d", "inherited_from": "lab", "planned": False, "text": ""}
+    inherited = {"value": "3d", "inherited_from": "lab", "shared": [], "planned": False, "text": ""}
     assert (policy["max_time_limit"], policy["limits"]["value"]) == (inherited, "none")
     hidden = await policy_on_page(scene, "lab/cv", caller_without(Action.VIEW_ROLES, on=["lab"]))
     assert hidden["max_time_limit"] == inherited | {"value": "hidden", "inherited_from": None}
