@@ -104,7 +104,8 @@ def _deployed(version: int, job: Json) -> Progress:
         return Progress(f"version {version} keeps waiting: {failure}", Exit.NEGATIVE)
     if update["state"] != "complete":
         return Progress(f"{ready}; {display.describe_update(job)}")
-    if job["state"] == "running" and (outdated := update["outdated"]):
+    # An outdated instance on a disconnected agent does not count as ready.
+    if (outdated := update["outdated"]) and job["ready"] + outdated >= job["instances"]:
         text = (
             f"version {job['version']} is running, except for "
             f"{counted(outdated, 'instance')} of an earlier version, "

@@ -48,7 +48,7 @@ def test_whole_host_with_gpus_gets_a_note(master, cli):
 )
 def test_command_that_makes_a_reservation_short_says_so(master, cli, command):
     def change(call):
-        if not Call.Type.Name(call.type).startswith("GET_"):
+        if not Call.Type.Name(call.type).startswith(("GET_", "CHECK_")):
             master.reservations[0].MergeFrom(Status(missing=1, problems=["host0 is taken"]))
 
     master.agents.append(fake.agent(0))
