@@ -59,7 +59,8 @@ def test_command_that_makes_a_reservation_short_says_so(master, cli, command):
     ]
     ended = cli(*command.split())
     note = "note: advance reservation 'demo' is now short by 1 of 1: host0 is taken\n"
-    assert (ended.code, ended.err) == (0, note)
+    report = "the dedicated agents of 'web' changed from none to host0\n" * ("roles" in command)
+    assert (ended.code, ended.err) == (0, report + note)
 
 
 def test_reservation_without_a_duration_has_no_end(master, cli):
