@@ -5,19 +5,20 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from master.api.operator.service import OperatorService
 from master.console.downloads.archive import Archive
 from master.console.pages import job_api, run_tasks
 from master.console.pages.sandbox import agent_timeout
 from master.console.paging import Json, Query
-from mesos_py.errors import Conflict, Forbidden, MesosPyError
+from mesos_py.errors import Conflict, Forbidden, MesosPyError, Unavailable
 from mesos_py.model import result_tasks, run_records
 from mesos_py.model.copy_names import RECORD
 from mesos_py.model.output_paths import NOT_WRITTEN
 from mesos_py.model.run_states import RunState
 from mesos_py.model.sandbox_archive import OUTPUTS, decode
+from mesos_py.model.task_units import unit_labels
 from mesos_py.security.caller import Caller
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import ReadLogRequest
@@ -45,40 +46,54 @@ class Results:
     gaps: list[str]
 
 
+class _Selection(NamedTuple):
+    """The work that a request names. `only` is the index that it selects, if any."""
+
+    name: str
+    state: str
+    task_prefix: str
+    size: int
+    only: int | None = None
+
+
 async def find(query: Query) -> Results:
     """Find the results of a submission or its `index`, or of the `run` of the job `name`."""
-    record, only = None, None
-    if number := query.text("number"):
-        wanted = {"number": number} | ({"index": text} if (text := query.text("index")) else {})
-        found = await job_api.request(query, "GET", "/submissions/details", wanted | {"limit": "1"})
-        state, prefix, members = found["run_state"], found["task_prefix"], found.get("members", 1)
-        name, count, is_gang = str(found["number"]), found["count"] * members, members > 1
-        if "index" in wanted and not is_gang:
-            only, state = (found["records"]["rows"][0][key] for key in ("index", "run_state"))
-            name, prefix = f"{name}_{only}", f"{prefix}{only}."
-        name = f"{name}-{found['name']}"
-    else:
-        name, wanted_run = query.required("name"), query.integer("run", 0, 1, 2**53)
-        job = await job_api.request(query, "GET", job_api.job_path(name), {"limit": "0"})
-        if (found := next((e for e in job["runs"] if e["run"] == wanted_run), {})) == {}:
-            raise Conflict(f"job {name!r} has no run {wanted_run}")
-        state, prefix, count = (
-            found["run_state"],
-            f"{job['task_prefix']}{wanted_run}.",
-            found["instances"],
-        )
-        name, is_gang = f"{name}-run-{wanted_run}", False
-    indices = range(count) if only is None else range(only, only + 1)
+    number = query.text("number")
+    name, state, prefix, size, only = await (_of_submission if number else _of_job)(query)
+    indices = range(size) if only is None else range(only, only + 1)
     if len(indices) > MAX_INDICES:
         raise Conflict(f"a download has at most {MAX_INDICES} indices; use `mesos-py cp`")
     if not (tasks := result_tasks.latest(await run_tasks.live_and_ended(query, prefix))):
         raise Conflict("the run has not started, or its tasks are no longer known")
     await _require_readable(query, tasks)
-    if number:
-        record = await _record(query, number, only)
-    gaps = [] if state == RunState.SUCCEEDED else [f"the run's state is {state}"]
-    stem = re.sub(r"[^\w.-]+", "_", name)[:_MAX_STEM]
-    return Results(stem, tasks, indices, is_gang, record, gaps)
+    return Results(
+        name=re.sub(r"[^\w.-]+", "_", name)[:_MAX_STEM],
+        tasks=tasks,
+        indices=indices,
+        is_gang=bool(unit_labels(tasks[min(tasks)].labels).gang),
+        record=await _record(query, number, only) if number else None,
+        gaps=[] if state == RunState.SUCCEEDED else [f"the run's state is {state}"],
+    )
+
+
+async def _of_submission(query: Query) -> _Selection:
+    wanted = {key: value for key in ("number", "index") if (value := query.text(key))}
+    run = await job_api.request(query, "GET", "/submissions/details", wanted | {"limit": "1"})
+    number, prefix, size = run["number"], run["task_prefix"], run["count"] * run.get("members", 1)
+    if "index" not in wanted or run["count"] == 1:
+        return _Selection(f"{number}-{run['name']}", run["run_state"], prefix, size)
+    [row] = run["records"]["rows"]
+    name = f"{number}_{row['index']}-{run['name']}"
+    return _Selection(name, row["run_state"], f"{prefix}{row['index']}.", size, row["index"])
+
+
+async def _of_job(query: Query) -> _Selection:
+    name, number = query.required("name"), query.integer("run", 0, 1, 2**53)
+    job = await job_api.request(query, "GET", job_api.job_path(name), {"limit": "0"})
+    if (run := next((each for each in job["runs"] if each["run"] == number), None)) is None:
+        raise Conflict(f"job {name!r} has no run {number}")
+    prefix = f"{job['task_prefix']}{number}."
+    return _Selection(f"{name}-run-{number}", run["run_state"], prefix, run["instances"])
 
 
 async def _record(query: Query, number: str, index: int | None) -> Json:
@@ -97,15 +112,20 @@ def _request(task: pb.Task, path: str) -> ReadLogRequest:
 
 async def _require_readable(query: Query, tasks: Mapping[int, pb.Task]) -> None:
     """Raise MesosPyError if no sandbox can be read, because a page cannot see a download fail."""
-    errors = []
-    for task in {each.agent_id.value: each for each in tasks.values()}.values():
+    errors: list[MesosPyError] = []
+    silent: set[str] = set()
+    for task in (each for each in tasks.values() if each.agent_id.value not in silent):
+        if len(errors) == _MAX_PROBES:
+            return  # Later sandboxes may be readable, and the archive lists those that are not.
         try:
             async with agent_timeout():
                 await query.operator.sandboxes.list_files(_request(task, ""), query.view.caller)
+        except Forbidden:
+            raise
         except MesosPyError as error:
             errors.append(error)
-            if len(errors) == _MAX_PROBES:
-                break
+            if isinstance(error, Unavailable):
+                silent.add(task.agent_id.value)
         else:
             return
     raise errors[0]

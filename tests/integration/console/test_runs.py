@@ -109,6 +109,15 @@ def test_download_has_the_files_of_cp_and_says_that_an_index_failed(tab, lab, tm
     assert json.loads(saved["mesos-py-record.json"])["indices"][0]["parameters"] == {"lr": "0.10"}
 
 
+def test_download_of_a_sweep_lists_a_deleted_index_and_has_the_others(tab, lab, tmp_path):
+    number = lab.submit("ann", "succeeded", command="echo 1 > score", instances=3)
+    lab.cli("rm", f"{number}_0", f"{number}_2", principal="ann")
+    download(tab.open(f"run?number={number}"), tmp_path)
+    root = tmp_path / f"{number}-job"
+    assert [each.parent.name for each in root.glob("*/score")] == ["1"]
+    assert [each[0] for each in (root / "INCOMPLETE.txt").read_text().splitlines()] == ["0", "2"]
+
+
 def test_dialogs_show_the_dry_run_that_the_command_line_prints(tab, lab, ann):
     number = lab.submit("ann", "running", name="train", timeout="1h")
     ann.submit({"name": "evaluate", "command": "true", "user": USERS["ann"]}, after=[number])
