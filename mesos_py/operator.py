@@ -313,6 +313,12 @@ class OperatorClient(leader_client.LeaderClient):
         change.teardown.framework_id.value = framework_id
         return self._check(change)
 
+    def check_agent_gone(self, agent_id: str) -> list[str]:
+        """Return sentences that say what `mark_agent_gone` would do, or raise as it would."""
+        change = pb.Call.CheckChange()
+        change.mark_agent_gone.agent_id.value = agent_id
+        return self._check(change)
+
     def _check(self, change: pb.Call.CheckChange) -> list[str]:
         call = pb.Call(type=pb.Call.CHECK_CHANGE, check_change=change)
         return list(self.execute(call).check_change.lines)

@@ -14,7 +14,7 @@ from mesos_py.model.run_states import RunState
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID, TASK_ID
 
 TASKS_PATH: Final = "/jobs:tasks"
-# Describes how jobs would react to the kill of a task, or to the teardown of their framework.
+# Describes how jobs would react to a kill, to a teardown, or to the loss of an agent.
 EFFECTS_PATH: Final = "/jobs:effects"
 # The master accepts 4,096 bytes of path and query.
 _MAX_QUERY_CHARS: Final = 3500

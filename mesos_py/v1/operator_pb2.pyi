@@ -425,22 +425,26 @@ class Call(_message.Message):
         KILL_TASK_FIELD_NUMBER: _builtins.int
         TEARDOWN_FIELD_NUMBER: _builtins.int
         EXTEND_TASKS_FIELD_NUMBER: _builtins.int
+        MARK_AGENT_GONE_FIELD_NUMBER: _builtins.int
         @_builtins.property
         def kill_task(self) -> Global___Call.KillTask: ...
         @_builtins.property
         def teardown(self) -> Global___Call.Teardown: ...
         @_builtins.property
         def extend_tasks(self) -> _queue_pb2.Extensions: ...
+        @_builtins.property
+        def mark_agent_gone(self) -> Global___Call.MarkAgentGone: ...
         def __init__(
             self,
             *,
             kill_task: Global___Call.KillTask | None = ...,
             teardown: Global___Call.Teardown | None = ...,
             extend_tasks: _queue_pb2.Extensions | None = ...,
+            mark_agent_gone: Global___Call.MarkAgentGone | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["extend_tasks", b"extend_tasks", "kill_task", b"kill_task", "teardown", b"teardown"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["extend_tasks", b"extend_tasks", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "teardown", b"teardown"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["extend_tasks", b"extend_tasks", "kill_task", b"kill_task", "teardown", b"teardown"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["extend_tasks", b"extend_tasks", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "teardown", b"teardown"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

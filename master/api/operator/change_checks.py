@@ -1,23 +1,27 @@
-"""CHECK_CHANGE: the dry runs of a kill, a teardown and an extension."""
+"""CHECK_CHANGE: the dry runs of a kill, a teardown, an extension and a gone agent."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 
 from master.api.operator.changes import Changes
+from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
+from master.core.agents.draining import require_record
 from master.core.state.records import Framework, Task
 from master.core.tasks import extensions
 from master.jobs.host import JobHost
 from mesos_py.base.clock import Now
-from mesos_py.base.human_units import counted, span
+from mesos_py.base.human_units import counted, listed, span
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue, shortened
 from mesos_py.model.run_tasks import EFFECTS_PATH
 from mesos_py.model.task_states import is_terminal
 from mesos_py.model.time_limits import grace_after_limit_s, limit_of
 from mesos_py.model.work_names import JOB_FRAMEWORK_ID
+from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.queue_pb2 import Extensions
@@ -39,8 +43,10 @@ class ChangeChecks:
             lines = await self._teardown(wanted.teardown, caller)
         elif given == ["extend_tasks"]:
             lines = self._extension(wanted.extend_tasks, caller)
+        elif given == ["mark_agent_gone"]:
+            lines = await self._gone(wanted.mark_agent_gone.agent_id.value, caller)
         else:
-            reason = "must have exactly one of kill_task, teardown and extend_tasks"
+            reason = "must have exactly one field"
             raise InvalidValue("check_change", ", ".join(given), reason)
         return op.Response(
             type=op.Response.CHECK_CHANGE, check_change=op.Response.CheckChange(lines=lines)
@@ -67,6 +73,29 @@ class ChangeChecks:
         first = f"this would remove framework {shortened(framework.info.name)!r} and kill {tasks}"
         final = "the framework could not subscribe with its ID again"
         return [first, *(await self._ask_jobs(framework, caller) or [final])]
+
+    async def _gone(self, agent_id: str, caller: Caller) -> list[str]:
+        caller.require(Action.MARK_AGENTS_GONE)
+        c = self._shell.core.cluster
+        name, agent = agent_name(require_record(c, agent_id).info.hostname), c.agents.get(agent_id)
+        lines = [f"agent {name} could never register again, and would kill its tasks if it returns"]
+        lost = Counter(framework_id for framework_id, _ in (agent.tasks if agent else ()))
+        for key, each in c.frameworks.items():
+            lost[key] += sum(task.agent_id == agent_id for task in each.unreachable_tasks.values())
+        others = [
+            e
+            for key, e in c.frameworks.items()
+            if lost[key] and not JOB_FRAMEWORK_ID.fullmatch(key)
+        ]
+        if visible := Visibility(caller).frameworks(others):
+            named = [
+                f"{shortened(e.info.name)!r} ({counted(lost[e.framework_id])})" for e in visible
+            ]
+            lines.append(f"these frameworks would lose tasks: {listed(named)}")
+        if self.jobs and self.jobs.is_started:
+            reply = await self.jobs.request(caller, "GET", EFFECTS_PATH, {"agent": agent_id})
+            lines += reply["effects"]
+        return lines
 
     async def _ask_jobs(self, framework: Framework, caller: Caller, **query: str) -> list[str]:
         """Ask the job scheduler what follows, if the framework is one of its own."""

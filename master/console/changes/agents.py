@@ -102,11 +102,7 @@ async def gone(form: Form) -> list[str]:
     call.mark_agent_gone.agent_id.value = server.agent_id
     _check(form, call)
     if form.is_dry:
-        return [
-            f"agent {name} can never register again, and kills its tasks if it reconnects",
-            *await _work(form, server, "these tasks count as lost"),
-            "work that may run again starts elsewhere, even if the machine still runs it",
-        ]
+        return await form.check(call)
     await form.call(call)
     return [f"agent {name} is marked as gone"]
 
@@ -118,7 +114,7 @@ async def end_maintenance(form: Form) -> list[str]:
     call = op.Call(type=op.Call.STOP_MAINTENANCE)
     call.stop_maintenance.machines.append(machine)
     _check(form, call)
-    name, after = format_machine(machine), "it gets work once its agent runs and has registered"
+    name, after = format_machine(machine), "start its agent, which then gets work"
     if form.is_dry:
         return [f"machine {name} leaves the maintenance schedule", after]
     await form.call(call)

@@ -39,6 +39,14 @@ class Form:
         except ValueError as error:
             raise InvalidValue(label, self.text(name), str(error)) from None
 
+    async def check(self, call: op.Call) -> list[str]:
+        """Return the dry run of a call that CHECK_CHANGE covers, or refuse as `call` would."""
+        name, check = op.Call.Type.Name(call.type).lower(), op.Call(type=op.Call.CHECK_CHANGE)
+        getattr(check.check_change, name).CopyFrom(getattr(call, name))
+        response = await self.query.operator.answer(check, self.query.view.caller)
+        revisions.require_seen(self.query, call)
+        return list(response.check_change.lines)
+
     async def call(self, call: op.Call) -> op.Response:
         """Make an operator call, unless its object has changed since the page showed it."""
         return await self.query.operator.answer(

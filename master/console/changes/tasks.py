@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 
 from master.api.operator.change_checks import time_left
-from master.console import revisions
 from master.console.changes.form import Form
 from master.console.pages import run_tasks
 from mesos_py.base.human_units import counted, span
@@ -16,22 +15,12 @@ from mesos_py.model.time_limits import limit_of
 from mesos_py.v1.operator_pb2 import Call
 
 
-async def _check(form: Form, call: Call) -> list[str]:
-    """Return the dry run of a call."""
-    name = Call.Type.Name(call.type).lower()
-    check = Call(type=Call.CHECK_CHANGE)
-    getattr(check.check_change, name).CopyFrom(getattr(call, name))
-    response = await form.query.operator.answer(check, form.query.view.caller)
-    revisions.require_seen(form.query, call)
-    return list(response.check_change.lines)
-
-
 async def kill(form: Form) -> list[str]:
     call = Call(type=Call.KILL_TASK)
     call.kill_task.framework_id.value = form.query.required("framework")
     call.kill_task.task_id.value = form.query.required("id")
     if form.is_dry:
-        return await _check(form, call)
+        return await form.check(call)
     await form.call(call)
     return ["the task is being stopped"]
 
@@ -40,7 +29,7 @@ async def teardown(form: Form) -> list[str]:
     call = Call(type=Call.TEARDOWN)
     call.teardown.framework_id.value = form.query.required("id")
     if form.is_dry:
-        return await _check(form, call)
+        return await form.check(call)
     await form.call(call)
     return ["the framework is removed, and its tasks are being stopped"]
 
@@ -70,7 +59,7 @@ async def extend(form: Form) -> list[str]:
     if not extended:
         raise Conflict("no running task has a time limit")
     if form.is_dry:
-        return await _check(form, call)
+        return await form.check(call)
     await form.call(call)
     return [
         f"added {span(seconds)} to the time limit of {counted(len(extended), 'task')}",

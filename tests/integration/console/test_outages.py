@@ -113,7 +113,7 @@ def test_outages_stay_on_home_through_a_master_restart_until_an_operator_ends_th
     admin.shows("Out of service", "precious")
     expect(admin.main).not_to_contain_text("No tasks")
     outage(admin.open(), "gpu1").get_by_role("button", name="Mark as gone").click()
-    expect(dry_run(admin)).to_contain_text("count as lost: 1 (precious) of ben")
+    expect(dry_run(admin)).to_contain_text("submission 1 (precious) would fail")
     admin.confirm("Mark agent as gone")
     expect(outage(admin, "gpu1")).to_have_count(0)
     # An agent that is gone kills the task that outlived it, and exits.

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import click
 
 from mesos_py.cli import completers
-from mesos_py.cli.options import with_master
+from mesos_py.cli.options import dry_run_option, with_master
+from mesos_py.cli.output import printable
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
 
@@ -19,8 +20,9 @@ if TYPE_CHECKING:
 @click.command(short_help=SUMMARIES["gone"])
 @click.argument("agent", shell_complete=completers.agents)
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
+@dry_run_option
 @with_master
-def command(client: OperatorClient, *, agent: str, yes: bool) -> None:
+def command(client: OperatorClient, *, agent: str, yes: bool, dry_run: bool) -> None:
     """Mark AGENT (a host name, id or id prefix) as permanently gone.
 
     Use this for a lost machine, so that frameworks can replace its tasks immediately. If the agent
@@ -31,6 +33,10 @@ def command(client: OperatorClient, *, agent: str, yes: bool) -> None:
 
     found = find.agent_entry(client, agent, connected=False)
     agent_id, host = found.agent_info.id.value, found.agent_info.hostname
+    if dry_run:
+        for line in client.check_agent_gone(agent_id):
+            click.echo(printable(line))
+        return
     if not yes:
         if not sys.stdin.isatty():
             raise InvalidValue("yes", "not given", "is required when stdin is not a terminal")

@@ -139,7 +139,7 @@ async def test_agent_that_has_returned_is_not_marked_as_gone(lab):
     lab.agent.disconnect()
     [outage] = await listed(lab)
     lines = await send(lab, "gone", outage["params"], dry=True)
-    assert "These tasks count as lost: train of nobody (1 task)." in lines
+    assert "These frameworks would lose tasks: 'train' (1 task)." in lines
     lab.agent.register()
 
     with pytest.raises(Conflict, match="no longer out of contact"):

@@ -14,6 +14,8 @@ interface Answer {
 
 export function Explanation(props: { framework?: string; role?: string }) {
   const live = useLive<Answer>("explain", props);
+  // A role that nobody has used has nothing to explain.
+  if (props.role && live.error?.status === 404) return null;
   return (
     <Card
       title="Explanation"

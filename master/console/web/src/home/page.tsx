@@ -21,8 +21,9 @@ const Cpus = ({ session }: { session: Session }) => (
           rowKey={(row) => row.id}
           note={agentNote}
           empty={
-            <Empty title="No agent has registered">
-              Start one with <code>mesos-py agent --master HOST:PORT</code>.
+            <Empty title="No agent is registered">
+              Start the agent of a server that you have set up, or add one with{" "}
+              <code>mesos-py agent --master HOST:PORT</code>.
             </Empty>
           }
         />

@@ -35,8 +35,17 @@ function WithTask(props: {
   id: string;
   children: (task: Task, where: Where) => ComponentChildren;
 }) {
+  const live = useLive<Task>("task", { id: props.id });
+  if (live.error?.status === 404)
+    return (
+      <Card>
+        <Empty title="No logs or usage">
+          The master has no record of this task. Its agent may be out of contact or gone.
+        </Empty>
+      </Card>
+    );
   return (
-    <Loaded live={useLive<Task>("task", { id: props.id })}>
+    <Loaded live={live}>
       {(task) => props.children(task, { framework: task.framework.id, task: task.id })}
     </Loaded>
   );

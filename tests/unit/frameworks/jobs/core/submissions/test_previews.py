@@ -135,6 +135,24 @@ def test_kill_says_that_the_index_fails_although_it_has_retries(world):
     assert world.finish(1) == "failed"
 
 
+def test_gone_agent_names_the_work_that_restarts_and_the_work_that_fails(world):
+    again = world.submit("run_s=200", name="again")
+    once = world.submit("run_s=9000", name="once", rerun=False)
+    follower = world.submit(name="follower", after=[once])
+    world.until(lambda: world.get(once)["run_state"] == "running")
+    host = world.hosts["h0"]
+    host.partition()
+    world.add_host()
+
+    restarts, fails, cancels = world.request("GET", "/jobs:effects", agent=host.id)["effects"]
+
+    assert "submission 1 (again) would start elsewhere" in restarts
+    assert "submission 2 (once) would fail" in fails
+    assert cancels.endswith("3 (follower)")
+    world.mark_gone(host)
+    assert list(map(world.finish, (again, once, follower))) == ["succeeded", "failed", "cancelled"]
+
+
 def test_scaling_down_names_the_instances_that_stop(world):
     world.deploy(service(instances=3))
 
