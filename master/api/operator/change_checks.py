@@ -79,9 +79,8 @@ class ChangeChecks:
         c = self._shell.core.cluster
         name, agent = agent_name(require_record(c, agent_id).info.hostname), c.agents.get(agent_id)
         lines = [f"agent {name} could never register again, and would kill its tasks if it returns"]
-        lost = Counter(framework_id for framework_id, _ in (agent.tasks if agent else ()))
-        for key, each in c.frameworks.items():
-            lost[key] += sum(task.agent_id == agent_id for task in each.unreachable_tasks.values())
+        keys = {*(agent.tasks if agent else ()), *c.unreachable_on.get(agent_id, ())}
+        lost = Counter(framework_id for framework_id, _ in keys)
         others = [
             e
             for key, e in c.frameworks.items()

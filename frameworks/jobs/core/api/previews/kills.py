@@ -21,7 +21,7 @@ from mesos_py.security.caller import Caller
 
 
 def effects(s: State, caller: Caller, query: Mapping[str, str]) -> Json:
-    """Describe the teardown of a `framework`, the kill of its `task`, or an `agent` that is gone."""
+    """Describe the teardown of a `framework`, the kill of its `task`, or a gone `agent`."""
     query = query_of(query, "framework", "task", "agent")
     if "agent" in query:
         return {"effects": _gone(s, caller, query["agent"])}
