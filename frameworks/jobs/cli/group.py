@@ -22,7 +22,7 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import variables_of
 from mesos_py.cli.options import DURATION, dry_run_option, with_master
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.config.help_sections import SectionedGroup
+from mesos_py.config.help_sections import SectionedCommand, SectionedGroup
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
@@ -389,7 +389,10 @@ def rollback(session: Session, name: str, version: int | None) -> int:
     return session.finish(change, "rolling back")
 
 
-@command.command()
+@command.command(
+    cls=SectionedCommand,
+    sections={"The run": "--env --failed --repeat --scheduled-time --no-run"},
+)
 @name_argument
 @click.option("-e", "--env", multiple=True, metavar="NAME[=VALUE]", help=VARIABLES_HELP)
 @click.option(

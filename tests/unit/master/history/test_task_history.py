@@ -416,7 +416,7 @@ async def test_agent_record_replaces_the_masters_unless_it_is_estimated_or_close
 
 async def test_agent_that_does_not_answer_is_a_gap_until_a_retry_succeeds(lead):
     m = await lead(2, has_history=True)
-    assert m.agent.id in await m.gaps()
+    assert "have not supplied their history: a" in await m.gaps()
     m.page = hist.AgentPage()
     assert not await m.gaps()
 
