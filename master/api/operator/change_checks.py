@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 
 from master.api.operator.changes import Changes
+from master.api.operator.lookups import find_framework
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
 from master.core.agents.draining import require_record
@@ -54,7 +55,7 @@ class ChangeChecks:
 
     async def _kill(self, wanted: op.Call.KillTask, caller: Caller) -> list[str]:
         c, task = self._shell.core.cluster, self._changes.task_to_kill(wanted, caller)
-        agent, framework = c.agents.get(task.agent_id), c.frameworks[task.framework_id]
+        agent, framework = c.agents.get(task.agent_id), find_framework(c, task.framework_id)
         what = f"task {shortened(task.name or task.task_id)!r}"
         if agent is None or not agent.connected:
             first = f"this could stop {what} only once contact with its agent returns"

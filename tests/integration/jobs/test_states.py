@@ -79,8 +79,8 @@ def check_listings(cluster, *, queue_code):
         return {int(row[key]): row["run_state"] for row in rows["rows"]}
 
     assert states(console(cluster, "home")["mine"], "number") == UNFINISHED
-    assert states(console(cluster, "jobs"), "submission") == ALL
-    assert states(console(cluster, "submissions"), "number") == ALL
+    assert {each["number"]: each["state"] for each in console(cluster, "runs")["rows"]} == ALL
+    assert {n: console(cluster, f"run?number={n}")["run_state"] for n in ALL} == ALL
 
 
 def test_all_listings_agree_in_every_state_during_an_outage_and_after_a_master_restart(tmp_path):

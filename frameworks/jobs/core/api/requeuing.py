@@ -33,6 +33,7 @@ def continue_submission(s: State, caller: Caller, job: Job, body: Mapping[str, A
     all of them, and `job cancel` could not stop it.
     """
     assert job.submission is not None
+    require_job_uploads(s, job)
     number, state = job.submission.number, job.submission.state
     if body.get("env") or scheduled_times.FIELD in body or state not in ("failed", "cancelled"):
         choices = f"`mesos-py job rerun {number}` or `mesos-py job requeue {number}`"
