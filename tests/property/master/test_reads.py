@@ -28,6 +28,7 @@ NEVER_ANSWERED = {
     "/ui/api/usage",
     # They read from an agent.
     *("/ui/download", "/ui/api/download", "/ui/api/file", "/ui/api/files", "/ui/api/task-details"),
+    "/ui/api/download-results",
 }
 
 
