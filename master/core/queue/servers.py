@@ -96,7 +96,7 @@ def _down(c: Cluster) -> Iterator[Server]:
 
 
 def actions_of(c: Cluster, server: Server) -> list[str]:
-    """Return the keys of ACTIONS that apply to a server, whoever asks."""
+    """Return the keys of ACTIONS that apply to a server, regardless of the caller."""
     if server.state == "down":
         return ["end-maintenance"]
     found = []
